@@ -101,19 +101,21 @@ func TTL(d time.Duration) LockOption {
 // The lock also outlasts its cluster, as does a Cooldown. The next cluster restores it under a new
 // token, so guards and Adopt treat the old holder as stale, but Unlock, Cluster.Extend and Release
 // still work. If neither the witness record nor a surviving process names the key, a rival can get
-// it early, provided that the rival is an ordinary lock or there is no witness.
+// it early, unless there is a witness and the rival asks for at least the same duration.
 //
 // With a Witness and no DataDir, this has a price:
 //
 //   - If d plus the Cooldown is over a minute, Lock waits for a write to the witness, and so for
-//     the end of a witness outage. So does the first Extend by over a minute. Unlock waits for one
-//     too, but for at most 2s. In a steady stream of such calls, only the first few wait.
+//     the end of a witness outage. So does an Extend by over a minute, unless it follows another
+//     within five minutes and half its duration. Unlock waits too, but for at most 2s. In a steady
+//     stream of such calls, only the first few wait.
 //   - The record names about 30 locks, and only has an upper bound for the others. In the next
 //     cluster, a call with Detached or Cooldown may therefore wait up to its own duration, even for
 //     a free key. After a crash, that always applies to durations of up to a minute. Longer ones
 //     only wait if there were more long locks than the record names, or a steady stream of them.
-//   - A lock that was freed just before the failure can come back until it expires. ForceUnlock
-//     frees it.
+//     A call with only a Cooldown waits one SessionTTL longer.
+//   - A lock that was freed just before the failure can come back until it expires. So can one that
+//     another process freed after the holder's Done had closed. ForceUnlock frees it.
 //
 // The leader does not use the wall clock to measure d, so a clock step can't free the key early. It
 // is freed half a second late after a leader change, and up to 15s later per leader crash. Time

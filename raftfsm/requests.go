@@ -105,9 +105,9 @@ func (m *machine) fail(r *request, code wire.Code, text string) {
 	if len(text) > wire.MaxText {
 		text = text[:wire.MaxText]
 	}
-	m.tally.remove(r)
+	m.unaccount(r)
 	*r = request{gen: r.gen, session: r.session, seq: r.seq, since: m.wall, state: failed, code: code, extras: newExtras(details{text: text})}
-	m.tally.add(r)
+	m.account(r)
 	m.emitState(r)
 }
 

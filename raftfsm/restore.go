@@ -163,3 +163,9 @@ func (m *machine) install(l wire.Restored) {
 // HasStandIn reports whether the lock that had the given token in an earlier cluster is restored,
 // and hasn't ended since.
 func (v *View) HasStandIn(fence uint64) bool { return v.s.moves.Has(move{from: standInOrigin(fence)}) }
+
+// HasOriginalExpiry is like HasStandIn, but returns false if the lock has been extended since.
+func (v *View) HasOriginalExpiry(fence uint64) bool {
+	at, ok := v.s.moves.Get(move{from: standInOrigin(fence)})
+	return ok && !v.s.at(indexEntry{session: at.session, seq: at.seq}).extras.timer.byHandle
+}

@@ -141,6 +141,7 @@ func randomRestoreStep(rng *rand.Rand, seq uint64) []Command {
 		kind := []wire.OpKind{wire.OpRelease, wire.OpAdopt, wire.OpReturn}[rng.IntN(3)]
 		return []Command{ops(wire.Op{Kind: kind, Seq: seq, Options: &wire.RequestOptions{Handle: h}})}
 	case 3, 4:
+		request.Try = rng.IntN(2) == 0
 		return []Command{ops(request)}
 	case 5:
 		return []Command{ops(request, wire.Op{Kind: wire.OpSetTimeLimit, Seq: earlier, Options: &wire.RequestOptions{Time: l.Left, Revision: seq}})}

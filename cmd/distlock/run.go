@@ -223,17 +223,22 @@ func (t *task) acquire(ctx context.Context, o runOptions) (err error) {
 	}
 	t.killAfter = o.killAfter
 	if t.killAfter < 0 {
-		// A cooldown ends with its cluster, so the default also fits before the end of the session.
+		// A new cluster may not learn of a cooldown, so the default also fits before the session ends.
 		t.killAfter = t.member.margin()
 	}
 	opts := []distlock.LockOption{distlock.Cooldown(t.cooldown())}
 	if o.atLeast > 0 {
-		opts = append(opts, distlock.Detached(t.member.leastLimit()))
+		// After a takeover, a call only waits out an unrecorded lock for its own duration.
+		opts = append(opts, distlock.Detached(max(t.member.leastLimit(), o.atLeast)))
 	}
 	if o.shared {
 		opts = append(opts, distlock.Shared())
 	}
-	t.lock, err = cluster.TryLock(joining, o.key, opts...)
+	trying := joining
+	if !o.try && o.wait == 0 { // after a takeover, even a try can wait for longer than joining
+		trying = ctx
+	}
+	t.lock, err = cluster.TryLock(trying, o.key, opts...)
 	held := errors.Is(err, distlock.ErrHeld)
 	if left := o.wait - time.Since(began); held && !o.try && (o.wait == 0 || left > 0) {
 		if o.verbose {

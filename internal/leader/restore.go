@@ -16,9 +16,9 @@ import (
 // what it has restored, and drops a report that says nothing new. If the leader changes meanwhile,
 // the lock may come back, which only delays the next holder.
 
-// restoreSlack is added to a restored lock's time. Each source measures that time separately, and
+// RestoreSlack is added to a restored lock's time. Each source measures that time separately, and
 // without slack, every report that is a millisecond longer would count as news.
-const restoreSlack = time.Second
+const RestoreSlack = time.Second
 
 // ErrOldServer means that a voter or standby can't read the log format that restores locks.
 var ErrOldServer = errors.New("a voter or standby runs a release that can't restore them")
@@ -71,14 +71,14 @@ func (t *Term) Restore(ctx context.Context, locks []wire.Restored) (inTime bool,
 	return true, nil
 }
 
-// newsAmong returns the locks that still have to be restored, with restoreSlack added.
+// newsAmong returns the locks that still have to be restored, with RestoreSlack added.
 func (r *restoredLocks) newsAmong(locks []wire.Restored, view *raftfsm.View, now time.Time) (news []wire.Restored) {
 	for _, l := range locks {
 		until := r.until[l.Fence]
 		isCovered := !until.Before(now.Add(time.Duration(l.Lasts()) * time.Millisecond))
 		wasUnlocked := now.Before(until) && !view.HasStandIn(l.Fence)
 		if !isCovered && !wasUnlocked {
-			l.Left += restoreSlack.Milliseconds()
+			l.Left += RestoreSlack.Milliseconds()
 			news = append(news, l)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
@@ -37,10 +38,16 @@ func (n *Node) askIfRestoring(ctx context.Context, kind uint8, body []byte) (rep
 	return reply, true, err
 }
 
+// Cluster returns the ID of the cluster that this process belongs to.
+func (n *Node) Cluster() wire.UUID { return n.Identity.ClusterID() }
+
 // Restate makes one attempt to report an earlier cluster's locks to the leader.
-func (n *Node) Restate(ctx context.Context, locks []wire.Restored) error {
+func (n *Node) Restate(ctx context.Context, locks []wire.Restored, timeout time.Duration) error {
 	for some := range slices.Chunk(locks, wire.MaxRestored) {
-		if inTime, err := n.restateSome(ctx, some); !inTime {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		inTime, err := n.restateSome(ctx, some)
+		cancel()
+		if !inTime {
 			return err
 		}
 	}

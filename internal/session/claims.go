@@ -22,8 +22,11 @@ import (
 
 // Successor is what the Manager needs from the leader so that locks outlast their cluster.
 type Successor interface {
-	// Restate makes one attempt to report locks to the leader.
-	Restate(ctx context.Context, locks []wire.Restored) error
+	// Cluster returns the ID of the cluster that this process belongs to.
+	Cluster() wire.UUID
+	// Restate makes one attempt to report locks to the leader. The timeout applies to each of its
+	// calls, because there may be hundreds.
+	Restate(ctx context.Context, locks []wire.Restored, timeout time.Duration) error
 	// AwaitGrants blocks until the grace period is over, and reports whether it had to wait.
 	AwaitGrants(ctx context.Context) (waited bool, _ error)
 	// Bound returns the bound for the locks that the cluster couldn't restore (see bound.go). It
@@ -194,9 +197,7 @@ func (c *claim) restated(fence uint64, now time.Duration) (wire.Restored, bool) 
 func (m *Manager) restate(timeout time.Duration) error {
 	session, locks := m.toRestate()
 	if len(locks) > 0 {
-		ctx, cancel := context.WithTimeout(m.ctx, timeout)
-		defer cancel()
-		if err := m.cfg.Successor.Restate(ctx, locks); err != nil {
+		if err := m.cfg.Successor.Restate(m.ctx, locks, timeout); err != nil {
 			return err
 		}
 	}

@@ -45,13 +45,18 @@ func (m *Manager) releaseOnce(ctx context.Context, h wire.Handle) error {
 // function commits that change. Extend then updates this process's claim, if it has one, and waits
 // until the witness record covers the new expiry.
 func (m *Manager) Extend(ctx context.Context, h wire.Handle, d time.Duration, commit func() error) error {
-	began := m.cfg.Clock.Now()
-	err := commit()
-	m.noteExtension(h, began, d, err)
-	if err != nil {
-		return err
+	for {
+		cluster, began := m.cfg.Successor.Cluster(), m.cfg.Clock.Now()
+		err := commit()
+		m.noteExtension(h, began, d, err)
+		if err == nil {
+			err = m.recordExtension(ctx, h, d)
+		}
+		// If another cluster has taken over meanwhile, it may have restored the old expiry.
+		if err != nil || m.cfg.Successor.Cluster() == cluster {
+			return err
+		}
 	}
-	return m.recordExtension(ctx, h, d)
 }
 
 // Adopt moves the grant that h identifies to this process, keeping its fencing token. It returns

@@ -68,10 +68,16 @@ func (g *Grant) recordExtension(ctx context.Context, d time.Duration) error {
 	if d <= wire.ShortLimit {
 		return nil
 	}
-	if err := g.m.recordExtension(ctx, g.markRecorded(), d); err != nil {
-		return fmt.Errorf("extend %q: %w", g.key, err)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // also ends the child, which g would otherwise keep
+	err := g.m.recordExtension(g.Context(ctx), g.markRecorded(), d)
+	switch {
+	case err == nil:
+		return nil
+	case g.Err() != nil:
+		return g.notHeld("extend", g.Err())
 	}
-	return nil
+	return fmt.Errorf("extend %q: %w", g.key, err)
 }
 
 // markRecorded notes that the record may name g from now on, and returns g's handle.

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"time"
 )
@@ -126,8 +127,12 @@ func (b Bound) After(d time.Duration) Bound {
 	return b
 }
 
-// Merge returns a Bound that starts now, and covers what remains of both b and other.
+// Merge returns a Bound that covers what remains of both b and other. It starts now, unless one of
+// them is zero: callers that have waited out the other one needn't wait again.
 func (b Bound) Merge(other Bound) Bound {
+	if b == (Bound{}) || other == (Bound{}) {
+		return cmp.Or(b, other)
+	}
 	return Bound{Short: max(0, b.Short-b.Age, other.Short-other.Age), Long: max(0, b.Long-b.Age, other.Long-other.Age)}
 }
 

@@ -3,7 +3,6 @@ package mutex
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -19,37 +18,33 @@ const expiry = 3 * time.Minute
 type failure struct {
 	name   string
 	inject func(*service)
-	// forgetsWith lists the replica counts at which an in-memory cluster loses its state: the
-	// failure destroys its quorum, or keeps it apart for longer than WitnessTimeout.
-	forgetsWith []int
 }
 
 var failures = []failure{
 	{name: "short pause", inject: func(s *service) { s.pause(14 * time.Second) }},
-	{name: "long pause", forgetsWith: []int{2}, inject: func(s *service) { s.pause(time.Minute) }},
+	{name: "long pause", inject: func(s *service) { s.pause(time.Minute) }},
 	{name: "short partition", inject: func(s *service) { s.partition(14 * time.Second) }},
-	{name: "long partition", forgetsWith: []int{2}, inject: func(s *service) { s.partition(time.Minute) }},
+	{name: "long partition", inject: func(s *service) { s.partition(time.Minute) }},
 	{name: "witness outage", inject: func(s *service) {
 		s.witness.Fail()
 		time.Sleep(30 * time.Second)
 		s.witness.Heal()
 	}},
-	{name: "leader crash", forgetsWith: []int{1, 2}, inject: func(s *service) { s.contend(s.Start(s.Leader())) }},
+	{name: "leader crash", inject: func(s *service) { s.contend(s.Start(s.Leader())) }},
 	{name: "rollout", inject: (*service).rollOut},
-	{name: "Leave times out", forgetsWith: []int{1}, inject: (*service).restartAfterLeaveTimesOut},
-	{name: "all replicas crash", forgetsWith: []int{1, 2, 3}, inject: (*service).crashAll},
+	{name: "Leave times out", inject: (*service).restartAfterLeaveTimesOut},
+	{name: "all replicas crash", inject: (*service).crashAll},
 }
 
-func TestNoOverlapBeforeExpiryUnlessStateIsLost(t *testing.T) {
+func TestNoOverlapBeforeExpiry(t *testing.T) {
 	for _, f := range failures {
 		for _, storage := range []string{"memory", "disk"} {
 			for replicas := 1; replicas <= 3; replicas++ {
 				t.Run(fmt.Sprintf("%s/%s/%d", f.name, storage, replicas), func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
 						after := newService(t, replicas, storage == "disk").timeToNextHolder(f)
-						wantOverlap := storage == "memory" && slices.Contains(f.forgetsWith, replicas)
-						if overlap := after < expiry; overlap != wantOverlap {
-							t.Errorf("overlap = %t, want %t: the next holder came after %v of %v", overlap, wantOverlap, after, expiry)
+						if after < expiry {
+							t.Errorf("the next holder came after %v, want at least %v", after, expiry)
 						}
 					})
 				})

@@ -2,8 +2,7 @@
 // that it has lost its lock.
 //
 // Like a Redis lock, the key stays locked until it is unlocked or expires, even if the holder is
-// paused, partitioned or shut down. But the cluster has to remember it, which takes three replicas
-// to survive one crash, and a disk to survive more. See [the manual] for the trade-offs.
+// paused, partitioned or shut down. See [the manual] for the trade-offs.
 //
 // Always defer Unlock, and let it run before Cluster.Leave. A missed Unlock blocks other processes
 // until the lock expires, and blocks its own Mutex forever, because the Mutex can't tell it from an

@@ -10,8 +10,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-func namedLock(key string, left, cooldown time.Duration) wire.Restored {
-	return wire.Restored{Keys: []string{key}, Fence: 7, Check: wire.UUID{7}, Left: left.Milliseconds(), Cooldown: cooldown.Milliseconds()}
+func namedLock(key string, left, cooldown time.Duration) NamedLock {
+	return NamedLock{Restored: wire.Restored{Keys: []string{key}, Fence: 7, Check: wire.UUID{7}, Left: left.Milliseconds(), Cooldown: cooldown.Milliseconds()}}
 }
 
 func TestLocksThatDoNotFitRaiseTheBound(t *testing.T) {
@@ -33,23 +33,37 @@ func TestLocksThatDoNotFitRaiseTheBound(t *testing.T) {
 func TestInheritDeductsTheTimeForWhichNothingHasRun(t *testing.T) {
 	until := time.Unix(1767323000, 0)
 	d := Detached{
-		Until: until, Named: []wire.Restored{namedLock("k", 2*time.Minute, time.Minute)},
+		Until: until, Named: []NamedLock{namedLock("k", 2*time.Minute, time.Minute)},
 		Unnamed: wire.Bound{Short: 60_000}, Earlier: wire.Bound{Long: 200_000, Age: 20_000},
 	}
 	cooling := namedLock("k", 30*time.Second, 0)
 	cooling.Check = wire.NoHandle
 	for after, want := range map[time.Duration]struct {
-		locks []wire.Restored
+		locks []NamedLock
 		bound wire.Bound
 	}{
 		-time.Hour:                     {d.Named, wire.Bound{Short: 60_000, Long: 180_000}},
 		maxClockSkew:                   {d.Named, wire.Bound{Short: 60_000, Long: 180_000}},
-		maxClockSkew + time.Minute:     {[]wire.Restored{namedLock("k", time.Minute, time.Minute)}, wire.Bound{Long: 120_000}},
-		maxClockSkew + 150*time.Second: {[]wire.Restored{cooling}, wire.Bound{Long: 30_000}},
+		maxClockSkew + time.Minute:     {[]NamedLock{namedLock("k", time.Minute, time.Minute)}, wire.Bound{Long: 200_000, Age: 80_000}},
+		maxClockSkew + 150*time.Second: {[]NamedLock{cooling}, wire.Bound{Long: 200_000, Age: 170_000}},
 		maxClockSkew + 3*time.Minute:   {nil, wire.Bound{}},
 	} {
-		if locks, bound := d.Inherit(until.Add(after)); !reflect.DeepEqual(locks, want.locks) || bound != want.bound {
-			t.Errorf("Inherit after %s = %v, %v, want %v", after, locks, bound, want)
+		got := d.Inherit(until.Add(after))
+		if !reflect.DeepEqual(WithoutMargins(got.Named), WithoutMargins(want.locks)) || got.Earlier != want.bound {
+			t.Errorf("Inherit after %s = %+v, want %v", after, got, want)
+		}
+	}
+}
+
+func TestTheMarginForClockSkewIsOnlyAddedOnce(t *testing.T) {
+	const duration, idle = 5 * time.Minute, 10 * time.Second
+	began := time.Unix(1767323000, 0)
+	d := Detached{Until: began, Named: []NamedLock{namedLock("k", duration, 0)}, Unnamed: wire.Bound{Long: duration.Milliseconds()}}
+	for now := began.Add(idle); now.Sub(began) <= duration+maxClockSkew; now = now.Add(idle) {
+		d = d.Inherit(now)
+		d.Until = now
+		if want := now.Sub(began) < duration+maxClockSkew; len(d.Named) > 0 != want || d.Earlier.Left() > 0 != want {
+			t.Fatalf("after %s: got %+v, want the lock and the bound to remain: %t", now.Sub(began), d, want)
 		}
 	}
 }
@@ -57,9 +71,10 @@ func TestInheritDeductsTheTimeForWhichNothingHasRun(t *testing.T) {
 func TestDetachedLocksSurviveEncoding(t *testing.T) {
 	r := example()
 	r.Detached = Detached{
-		Cluster: wire.UUID{1}, Until: time.Unix(1767323000, 0), Named: []wire.Restored{namedLock("\xff", time.Hour, time.Second)},
-		Unnamed: wire.Bound{Short: 1, Long: 2}, Earlier: wire.Bound{Short: 3, Age: 1},
+		Cluster: wire.UUID{1}, Until: time.Unix(1767323000, 0), Named: []NamedLock{namedLock("\xff", time.Hour, time.Second)},
+		Unnamed: wire.Bound{Short: 1, Long: 2}, Earlier: wire.Bound{Short: 3, Age: 1}, EarlierMargin: time.Minute,
 	}
+	r.Detached.Named[0].Margin = time.Second
 	data, err := r.Encode()
 	if err != nil {
 		t.Fatal(err)

@@ -3,6 +3,7 @@ package witnessio
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,11 +14,11 @@ import (
 
 // This file reads the previous cluster's detached locks from the record. listing.go writes them.
 
-// inheritance is the bound for which a term's callers must wait.
+// inheritance is what a term's cluster has inherited from earlier ones.
 type inheritance struct {
 	mu    sync.Mutex // guards the fields below
-	bound wire.Bound
-	since time.Time // when bound was current; zero until it is known
+	from  witness.Detached
+	since time.Time // when from.Earlier was current; zero until it is known
 }
 
 // left returns what remains of the bound, and reports whether it is known.
@@ -27,15 +28,30 @@ func (i *inheritance) left() (_ wire.Bound, isKnown bool) {
 	if i.since.IsZero() {
 		return wire.Bound{}, false
 	}
-	return i.bound.After(time.Since(i.since)), true
+	return i.from.Earlier.After(time.Since(i.since)), true
 }
 
-// set stores the bound as of the given time, unless it is known already.
-func (i *inheritance) set(bound wire.Bound, since time.Time) {
+// set stores the inheritance as of the given time, unless it is known already.
+func (i *inheritance) set(from witness.Detached, since time.Time) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.since.IsZero() {
-		i.bound, i.since = bound, since
+		i.from, i.since = from, since
+	}
+}
+
+// keepMargins copies the margins to d, the next listing.
+func (i *inheritance) keepMargins(d *witness.Detached, isUnchanged func(fence uint64) bool) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if d.Earlier != (wire.Bound{}) {
+		d.EarlierMargin = i.from.EarlierMargin
+	}
+	for _, was := range i.from.Named {
+		at := slices.IndexFunc(d.Named, func(l witness.NamedLock) bool { return l.Fence == was.Fence })
+		if at >= 0 && isUnchanged(was.Fence) {
+			d.Named[at].Margin = was.Margin
+		}
 	}
 }
 
@@ -46,24 +62,35 @@ func (w *Witness) inherit(ctx context.Context, term *leader.Term, seen witness.O
 	if bound, isKnown := i.left(); isKnown {
 		return bound, nil
 	}
-	if d := seen.Detached; d.Cluster == term.View().Cluster() {
-		i.set(d.Earlier, seen.At)
+	if seen.Detached.Cluster == term.View().Cluster() {
+		i.set(seen.Detached, seen.At)
 	} else {
-		locks, bound := d.Inherit(w.cfg.WallClock())
-		switch _, err := term.Restore(ctx, locks); {
-		case errors.Is(err, leader.ErrOldServer): // the bound at least keeps other detached locks away
-			var lost witness.Detached
-			for _, l := range locks {
-				lost.Cover(time.Duration(l.Lasts()) * time.Millisecond)
-			}
-			bound = bound.Merge(lost.Unnamed)
-		case err != nil:
+		d := seen.Detached.Inherit(w.cfg.WallClock())
+		if err := restoreNamed(ctx, term, &d); err != nil {
 			return wire.Bound{}, err
 		}
-		i.set(bound, time.Now())
+		i.set(d, time.Now())
 	}
 	bound, _ := i.left()
 	return bound, nil
+}
+
+// restoreNamed restores the locks that d names. If a server is too old for that, it raises d's
+// bound instead, which at least keeps other detached locks away.
+func restoreNamed(ctx context.Context, term *leader.Term, d *witness.Detached) error {
+	_, err := term.Restore(ctx, witness.WithoutMargins(d.Named))
+	if !errors.Is(err, leader.ErrOldServer) {
+		for i := range d.Named {
+			d.Named[i].Margin += leader.RestoreSlack
+		}
+		return err
+	}
+	var lost witness.Detached
+	for _, l := range d.Named {
+		lost.Cover(time.Duration(l.Lasts()) * time.Millisecond)
+	}
+	*d = witness.Detached{Earlier: d.Earlier.Merge(lost.Unnamed)}
+	return nil
 }
 
 // Bound handles wire.CallBound. It fails until the leader has seen its own cluster in the record.

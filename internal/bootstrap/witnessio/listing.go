@@ -3,6 +3,7 @@ package witnessio
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -23,7 +24,7 @@ import (
 // has an allowance for it. There are two kinds:
 //
 //   - A lock that is being renewed is listed with its full duration rather than its remaining
-//     time, so only its first renewal waits.
+//     time. Only its first renewal waits, or one that comes more than maxRenewalGap after the last.
 //   - If long locks arrive in a steady stream, waiting for heartbeats would throttle them. The
 //     bound is raised to cover them instead.
 //
@@ -35,6 +36,9 @@ const (
 	streamGap = time.Second
 	// streamLinger is how long a stream's allowance outlasts its last lock. It rides out a hiccup.
 	streamLinger = 2 * time.Second
+	// maxRenewalGap is how long a renewal's allowance lasts at most. An extension may be the last one,
+	// and the next cluster would then prolong the lock by up to this much.
+	maxRenewalGap = 5 * time.Minute
 )
 
 // An allowance lets callers rely on the record for a duration, without another write.
@@ -128,11 +132,17 @@ func (l *termLocks) list(d *witness.Detached, mayGrant bool) (number uint64) {
 	if mayGrant {
 		d.Cover(max(wire.ShortLimit, l.stream.duration))
 	}
-	for _, lock := range l.longestLocked(l.term.View()) {
-		if d.Add(lock.Restored) && lock.Lasts() > wire.ShortLimit.Milliseconds() {
+	view := l.term.View()
+	for _, lock := range l.longestLocked(view) {
+		// A short extension doesn't wait for the record, even if a long cooldown follows it.
+		if mayGrant && lock.Cooldown > 0 && lock.Lasts() > wire.ShortLimit.Milliseconds() {
+			lock.Left = max(lock.Left, wire.ShortLimit.Milliseconds())
+		}
+		if d.Add(witness.NamedLock{Restored: lock.Restored}) && lock.Lasts() > wire.ShortLimit.Milliseconds() {
 			l.named[lock.Fence], l.named[lock.Token] = l.taken, l.taken
 		}
 	}
+	l.inherited.keepMargins(d, view.HasOriginalExpiry)
 	return l.taken
 }
 
@@ -183,7 +193,8 @@ func (l *termLocks) covers(call wire.RecordCall) bool {
 			l.renewals[call.Fence] = r
 		}
 		// Holders renew long before half of their time is up. One that hasn't is not renewing.
-		if r.use(duration, next, now.Add(duration/2)) <= l.acked {
+		r.duration = min(r.duration, duration) // the expiry may have been shortened
+		if r.use(duration, next, now.Add(min(duration/2, maxRenewalGap))) <= l.acked {
 			return true
 		}
 	}
@@ -207,7 +218,12 @@ func (w *Witness) HandleRecord(ctx context.Context, term *leader.Term, body []by
 	if err != nil {
 		return err
 	}
-	if view := term.View(); !view.Witnessed() || view.Durable() || w.locksOf(term).covers(call) {
+	switch view := term.View(); {
+	case !view.Witnessed() || view.Durable():
+		return nil
+	case call.Change != wire.LockReleased && (!view.Open() || view.InGracePeriod()):
+		return errors.New("the record lists no locks of a cluster that is in its grace period")
+	case w.locksOf(term).covers(call):
 		return nil
 	}
 	err = w.awaitHeartbeat(ctx, term, w.heartbeats.requested)

@@ -1,0 +1,183 @@
+package simulation_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+// These tests continue outlasting_test.go with extensions, and with several clusters in a row.
+
+func (o outlasting) newClient() *world.Member {
+	m := o.newProcess()
+	m.Config.NoVote = true
+	m.Start()
+	o.awaitGrants(m)
+	return m
+}
+
+func TestVirtualARefusedTryLockWithACooldownIsHarmless(t *testing.T) {
+	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+		m := o.all[0]
+		held := o.lock(m, "k")
+		o.wantBusy(m, "k", distlock.Cooldown(time.Second))
+		time.Sleep(time.Minute)
+		o.Unlock(held)
+	})
+}
+
+func TestVirtualAnExtensionInTheGracePeriodIsRecorded(t *testing.T) {
+	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+		m := o.all[0]
+		h := o.lock(m, "k", distlock.Detached(longExpiry)).Handle()
+		o.crashAndRestart(m)
+		o.Succeeds(m.Cluster().Extend(o.Until(time.Minute), h, time.Hour))
+		o.crashAndRestart(m)
+		time.Sleep(2 * longExpiry)
+		o.wantBusy(m, "k", distlock.Detached(longExpiry))
+	})
+}
+
+func TestVirtualAnExtensionIsNotConfirmedByTheNextCluster(t *testing.T) {
+	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+		m, client := o.all[0], o.newClient()
+		h := o.lock(m, "k", distlock.Detached(longExpiry)).Handle()
+		result := make(chan error)
+		go func() { result <- client.Cluster().Extend(o.Until(time.Minute), h, time.Hour) }()
+		time.Sleep(50 * time.Millisecond) // committed, but not recorded
+		o.crashAndRestart(m)
+		o.Succeeds(<-result)
+		time.Sleep(2 * longExpiry)
+		o.wantBusy(m, "k", distlock.Detached(longExpiry))
+	})
+}
+
+func TestVirtualExtendReportsALockThatIsLostWhileItWaits(t *testing.T) {
+	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+		l := o.lock(o.all[0], "k", distlock.Detached(20*time.Second))
+		o.cutWitness(true)
+		time.AfterFunc(3*time.Minute, func() { o.cutWitness(false) })
+		began := time.Now()
+		err := l.Extend(o.Until(10*time.Minute), time.Hour)
+		if err == nil || time.Since(began) > time.Minute {
+			o.Errorf("Extend() = %v after %v, and Err() = %v", err, time.Since(began), l.Err())
+		}
+	})
+}
+
+func TestVirtualOneExtensionDoesNotRestartAtATakeover(t *testing.T) {
+	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+		m := o.all[0]
+		end := time.Now().Add(time.Hour)
+		o.Succeeds(o.lock(m, "k", distlock.Detached(20*time.Second)).Extend(o.Until(time.Second), time.Hour))
+		time.Sleep(20 * time.Minute)
+		o.crashAndRestart(m)
+		o.awaitGrants(m)
+		if late := o.lateBy(m, "k", end); late > 6*time.Minute {
+			o.Errorf("the key is free %v after its expiry", late)
+		}
+	})
+}
+
+func TestVirtualAShortenedExpiryStaysShort(t *testing.T) {
+	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+		m := o.all[0]
+		l := o.lock(m, "k", distlock.Detached(longExpiry))
+		o.Succeeds(l.Extend(o.Until(time.Second), 24*time.Hour))
+		for range 6 {
+			time.Sleep(longExpiry / 4)
+			o.Succeeds(l.Extend(o.Until(time.Second), longExpiry))
+		}
+		end := time.Now().Add(longExpiry)
+		o.crashAndRestart(m)
+		o.awaitGrants(m)
+		if late := o.lateBy(m, "k", end); late > time.Minute {
+			o.Errorf("the key is free %v after its expiry", late)
+		}
+	})
+}
+
+func (o outlasting) lateBy(m *world.Member, key string, end time.Time) time.Duration {
+	left := m.RaftServer().FSM.View().Outlasting(1, func(k string) bool { return k != key })[0].Lasts()
+	return time.Now().Add(time.Duration(left) * time.Millisecond).Sub(end)
+}
+
+func TestVirtualALockExpiresAcrossShortLivedClusters(t *testing.T) {
+	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+		m := o.all[0]
+		began := time.Now()
+		o.lock(m, "k", distlock.Detached(shortExpiry))
+		for time.Since(began) < 3*time.Minute {
+			o.Succeeds(m.Leave(o.Until(time.Minute)))
+			time.Sleep(time.Minute - time.Second)
+			m.Start()
+			if _, err := m.Cluster().TryLock(o.Until(time.Minute), "k", distlock.Detached(shortExpiry)); err == nil {
+				return
+			}
+		}
+		o.Errorf("a lock for %v is still held after %v, with %v to go", shortExpiry, time.Since(began), o.lateBy(m, "k", time.Now()))
+	})
+}
+
+func TestVirtualAServedBoundDoesNotRestart(t *testing.T) {
+	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+		m := o.all[0]
+		o.fill(m)
+		o.crashAndRestart(m)
+		o.Unlock(o.lock(m, "k", distlock.Detached(longExpiry))) // waits out the bound
+		for i := range moreThanNamed {
+			_ = m.Cluster().ForceUnlock(o.Until(time.Second), fmt.Sprint("order/", i))
+		}
+		o.Succeeds(m.Leave(o.Until(time.Minute)))
+		m.Start()
+		began := time.Now()
+		o.lock(m, "k", distlock.Detached(longExpiry))
+		o.WantBetween("Lock after a clean shutdown", time.Since(began), 0, 2*time.Second)
+	})
+}
+
+func TestVirtualShortLocksNeedNoWitnessAfterALeaderChange(t *testing.T) {
+	for _, onDisk := range []bool{false, true} {
+		t.Run(fmt.Sprint("disk=", onDisk), func(t *testing.T) {
+			world.Run(t, 1, func(w *world.World) {
+				w.Net.SetDelays(time.Millisecond, 0)
+				o := outlasting{World: w, store: distlocktest.NewWitness()}
+				for range 3 {
+					m := o.newProcess()
+					m.Config.WitnessTimeout = 3 * time.Minute
+					if onDisk {
+						world.OnDisk(m)
+						m.Config.Expect = 3
+					}
+				}
+				for _, m := range w.Members {
+					m.Start()
+				}
+				o.awaitGrants(w.Members...)
+				w.Within(time.Minute, "all votes", func() bool { return w.VoterCount() == 3 })
+				time.Sleep(2 * time.Minute)
+				o.all = w.LeaderFirst()
+				o.cutWitness(true)
+				o.all[0].Crash()
+				o.Unlock(o.lock(o.all[1], "ordinary"))
+				_, err := o.all[1].Cluster().Lock(o.Until(20*time.Second), "k", distlock.Detached(shortExpiry))
+				o.Succeeds(err)
+			})
+		})
+	}
+}
+
+func TestVirtualAnExtensionWithALongCooldownIsRecorded(t *testing.T) {
+	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+		m := o.all[0]
+		l := o.lock(m, "k", distlock.Detached(5*time.Second), distlock.Cooldown(longExpiry))
+		end := time.Now().Add(time.Minute + longExpiry)
+		o.Succeeds(l.Extend(o.Until(time.Second), time.Minute))
+		o.crashAndRestart(m)
+		o.wantLockedUntil(end, m, "k", distlock.Detached(5*time.Second), distlock.Cooldown(longExpiry))
+	})
+}
