@@ -87,7 +87,7 @@ func build(dockerfile, program string) (*image, error) {
 			return nil, fmt.Errorf("%s: the program is %s", line, img.name)
 		}
 	}
-	img.grace, err = defaultGrace(dockerfile, img.program)
+	img.grace, err = drainTimeOf(dockerfile, img.program)
 	return img, err
 }
 
@@ -96,9 +96,9 @@ var (
 	graceConstant = regexp.MustCompile(`drainTime = (\d+) \* time\.Second`)
 )
 
-// defaultGrace returns how long a program drains its requests. The program with a witness has no
+// drainTimeOf returns how long a program drains its requests. The program with a witness has no
 // flags, so its source is the only place that says.
-func defaultGrace(dockerfile, program string) (string, error) {
+func drainTimeOf(dockerfile, program string) (string, error) {
 	pattern, read := graceUsage, exec.Command(program, "-h").CombinedOutput
 	if dockerfile == witnessDockerfile {
 		pattern = graceConstant
