@@ -42,7 +42,7 @@ func ExampleStart() {
 	}
 	defer cluster.Close()
 
-	// The dashboard and probes work right away and report what the process is waiting for.
+	// The probes work right away and report what the process is waiting for.
 	server := httptest.NewServer(cluster.Handler())
 	defer server.Close()
 
@@ -99,7 +99,7 @@ func ExampleCluster_LeaveWhenDone() {
 }
 
 func ExampleCluster_Handler() {
-	cluster := join()
+	cluster := join() // sets neither Operator nor OpenDashboard, so nobody may see the dashboard
 	defer cluster.Close()
 	mux := http.NewServeMux()
 	mux.Handle("/debug/locks/", cluster.Handler())
@@ -115,7 +115,7 @@ func ExampleCluster_Handler() {
 		fmt.Println(path, resp.Status)
 	}
 	// Output:
-	// /debug/locks/ 200 OK
+	// /debug/locks/ 403 Forbidden
 	// /debug/locks/livez 200 OK
 	// /debug/locks/metrics 200 OK
 }

@@ -122,8 +122,9 @@ func (c *client) post(name string, form url.Values) error {
 }
 
 type answer struct {
-	status int
-	body   []byte
+	status         int
+	body           []byte
+	hadCredentials bool // the request had credentials
 }
 
 // failure returns the answer as an error. otherwise is the code for a status that has none.
@@ -138,7 +139,19 @@ func (a answer) failure(otherwise int) error {
 		code = exitUsage
 	}
 	reason := string(bytes.TrimSpace(a.body[:min(len(a.body), maxReason)]))
-	return fail(code, "%d %s: %s", a.status, http.StatusText(a.status), wire.Printable(reason))
+	advice := ""
+	if code == exitForbidden {
+		advice = "\n" + a.loginAdvice()
+	}
+	return fail(code, "%d %s: %s%s", a.status, http.StatusText(a.status), wire.Printable(reason), advice)
+}
+
+// loginAdvice says what to do about a refusal.
+func (a answer) loginAdvice() string {
+	if a.hadCredentials {
+		return "the credentials were not accepted; check DISTLOCK_AUTHORIZATION, or else user:password@ in URL"
+	}
+	return "no credentials were sent; put user:password@ in URL, or set DISTLOCK_AUTHORIZATION"
 }
 
 // send follows no redirect, because a login page would look like a success.
@@ -175,5 +188,5 @@ func (c *client) send(method, name string, params, form url.Values) (answer, err
 	if err != nil {
 		return answer{}, fmt.Errorf("reading the response: %w", err)
 	}
-	return answer{response.StatusCode, body}, nil
+	return answer{response.StatusCode, body, address.User != nil || r.Header.Get("Authorization") != ""}, nil
 }

@@ -63,6 +63,7 @@ func fakeDashboard(facts diagnose.Facts, forced error) *dashboard.Handler {
 	key := diagnose.Key{Key: "k", Holders: []diagnose.Holder{{Member: "shop-1", Fence: 7, Since: facts.At}}}
 	facts.Waiting = []diagnose.Key{key}
 	return &dashboard.Handler{
+		Open:     true,
 		Overview: func(context.Context) diagnose.Overview { return diagnose.Diagnose(facts) },
 		Keys: func(context.Context, diagnose.KeyQuery) (diagnose.KeyPage, error) {
 			if !facts.Proven {
@@ -200,5 +201,23 @@ func TestHelp(t *testing.T) {
 	}
 	if err := run(nil, nil, io.Discard); exitCode(err) != 1 || !strings.Contains(err.Error(), "usage:") {
 		t.Errorf("without arguments: exit code %d: %v", exitCode(err), err)
+	}
+}
+
+func TestReadingAPrivateDashboard(t *testing.T) {
+	h := fakeDashboard(diagnose.Facts{Overview: diagnose.Overview{Proven: true}}, nil)
+	h.Open = false
+	host := serveOnly(t, h)
+	for _, command := range []string{"top", "ls", "members"} {
+		if _, err := try("--exit-codes "+command+" anna:hush@HOST", host); err != nil {
+			t.Errorf("%s with a password: %v", command, err)
+		}
+		for header, want := range map[string]string{"": "no credentials were sent", "Bearer wrong": "were not accepted"} {
+			t.Setenv("DISTLOCK_AUTHORIZATION", header)
+			if _, err := try("--exit-codes "+command+" HOST", host); exitCode(err) != exitForbidden || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s with the header %q: got %v, want code %d and %q", command, header, err, exitForbidden, want)
+			}
+		}
+		t.Setenv("DISTLOCK_AUTHORIZATION", "")
 	}
 }

@@ -37,6 +37,7 @@ Options (before URL):
 URL is the dashboard address, such as http://shop-2:8090/debug/locks/.
 If DISTLOCK_URL is set, omit URL and quote any PREFIX that looks like an address.
 KEY and PREFIX accept the double-quoted, escaped form that ls prints.
+These commands need an operator's credentials. Only reading an open dashboard needs none.
 DISTLOCK_AUTHORIZATION sets the Authorization header, or you can put user:password@ in URL.
 In the password, encode /, ?, # and % as %2F, %3F, %23 and %25.
 If there is no leader, ls and jobs print the process's last known state and fail.

@@ -89,7 +89,7 @@ func testTopFailsUnlessLocksAreGranted(t *testing.T) {
 		"no session":              {Overview: proven, NoSession: true},
 		"two clusters":            {Overview: proven, Conflicts: []string{"a"}},
 	} {
-		host := serveOnly(t, &dashboard.Handler{Overview: func(context.Context) diagnose.Overview { return diagnose.Diagnose(v) }})
+		host := serveOnly(t, &dashboard.Handler{Open: true, Overview: func(context.Context) diagnose.Overview { return diagnose.Diagnose(v) }})
 		if err := run([]string{"top", "http://" + host}, nil, io.Discard); (err == nil) != strings.HasPrefix(name, "granted") {
 			t.Errorf("%s: got error %v, want nil if and only if locks are granted", name, err)
 		}
@@ -130,6 +130,7 @@ func testReform(t *testing.T) {
 	} {
 		sent := make(chan string, 1)
 		h := &dashboard.Handler{
+			Open: true,
 			Overview: func(context.Context) diagnose.Overview {
 				if c.healthy {
 					return healthy

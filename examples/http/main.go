@@ -10,6 +10,8 @@
 // Then order from any process: curl -X POST 127.0.0.1:8081/order. You can stop any one process with
 // Ctrl-C. To run a single shop, pass -expect 1 instead of -peers.
 //
+// The -status address also serves the dashboard. To log in, set SHOP_ADMIN_PASSWORD.
+//
 // Flag defaults come from distlock.ConfigFromEnv. See examples/service for a shorter program
 // without flags.
 //
@@ -19,6 +21,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/subtle"
 	"errors"
 	"flag"
 	"fmt"
@@ -52,6 +55,9 @@ func run(order func(distlock.Locker) http.Handler) {
 	// The secret isn't a flag because any user can see flags in the process list. A trailing newline
 	// is preserved for compatibility with shops that are already running.
 	cfg.Secret = cmp.Or(os.Getenv("DISTLOCK_SECRET"), cfg.Secret)
+	if password := os.Getenv("SHOP_ADMIN_PASSWORD"); password != "" {
+		cfg.Operator = operator(password)
+	}
 	flag.StringVar(&cfg.Name, "name", cfg.Name, "this shop's name in the cluster (default: hostname and port)")
 	flag.StringVar(&cfg.Zone, "zone", cfg.Zone, "this shop's zone; voters are spread across zones")
 	flag.StringVar(&cfg.Bind, "bind", cfg.Bind, "TCP and UDP listen address for cluster traffic (default: "+defaultBind+")")
@@ -209,4 +215,15 @@ func get(url string) error {
 		return fmt.Errorf("%s: %s", url, resp.Status)
 	}
 	return nil
+}
+
+// operator returns a Config.Operator that accepts any username with the given password.
+func operator(want string) func(*http.Request) (string, error) {
+	return func(r *http.Request) (string, error) {
+		name, password, _ := r.BasicAuth()
+		if subtle.ConstantTimeCompare([]byte(password), []byte(want)) != 1 {
+			return "", errors.New("enter your name and the service's SHOP_ADMIN_PASSWORD")
+		}
+		return name, nil
+	}
 }

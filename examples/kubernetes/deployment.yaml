@@ -57,7 +57,7 @@ spec:
               value: ":8090" # locks
             - name: SHOP_HTTP
               value: ":8080"
-            - name: SHOP_ADMIN_PASSWORD # required to force-unlock
+            - name: SHOP_ADMIN_PASSWORD # required for the dashboard
               valueFrom:
                 secretKeyRef:
                   name: shop-locks

@@ -123,6 +123,12 @@ spec:
                 secretKeyRef:
                   name: shop-locks
                   key: secret
+            - name: SHOP_ADMIN_PASSWORD # required for the dashboard
+              valueFrom:
+                secretKeyRef:
+                  name: shop-locks
+                  key: admin-password
+                  optional: true
             - name: POD_NAME
               valueFrom:
                 fieldRef:

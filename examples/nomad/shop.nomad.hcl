@@ -1,9 +1,10 @@
 # Three shops on three machines, with in-memory locks and a database as the witness. The image is
 # your own: examples/service, plus the witness from docs/deploying.md, which opens SHOP_DSN.
 #
-# Set DSN to your database's address, store it with a new secret, and start the job:
+# Set DSN to your database's address, and PASSWORD to a password for the dashboard. Store them with
+# a new secret, and start the job:
 #
-#   nomad var put nomad/jobs/shop secret="$(openssl rand -base64 32)" dsn="$DSN"
+#   nomad var put nomad/jobs/shop secret="$(openssl rand -base64 32)" dsn="$DSN" password="$PASSWORD"
 #   nomad job run -var image=registry.example/shop:1 shop.nomad.hcl
 #
 # To update the shops one at a time:
@@ -86,6 +87,7 @@ job "shop" {
           {{ with nomadVar "nomad/jobs/shop" }}
           DISTLOCK_SECRET={{ .secret.Value | toJSON }}
           SHOP_DSN={{ .dsn.Value | toJSON }}
+          SHOP_ADMIN_PASSWORD={{ .password.Value | toJSON }}
           {{ end }}
         END
       }

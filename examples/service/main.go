@@ -1,9 +1,9 @@
 // This example is a complete production main, with an HTTP server, probes, the dashboard, two jobs
 // and graceful shutdown. Copy it and replace the functions below main.
 //
-//	DISTLOCK_EXPECT=1 go run ./examples/service
+//	DISTLOCK_EXPECT=1 SHOP_ADMIN_PASSWORD=demo go run ./examples/service
 //	curl -X POST 127.0.0.1:8080/order
-//	curl 127.0.0.1:8090/
+//	curl -u anna:demo 127.0.0.1:8090/
 //
 // That runs a single process. For a cluster, set these instead on each of three machines, and list
 // their IP addresses or DNS names:
@@ -42,7 +42,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	cfg.Operator = operator // authorizes dashboard actions
+	cfg.Operator = operator // authorizes access to the dashboard
 	signalled, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(signalled, stop)  // a second signal exits immediately
 	cluster, err := distlock.Start(cfg) // joins in the background; /readyz reports when done

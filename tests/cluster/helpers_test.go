@@ -46,7 +46,7 @@ func newMembersIn(t testing.TB, n int, env func(i int) testhook.Environment, opt
 	for i := range n {
 		c := distlock.Config{
 			Name: fmt.Sprintf("m%d", i), Bind: ports[i], Peers: ports, Expect: min(n, 3),
-			Logger: testLogger(t).With("m", i),
+			Logger: testLogger(t).With("m", i), OpenDashboard: true,
 		}
 		for _, o := range opts {
 			o(i, &c)

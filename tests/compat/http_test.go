@@ -31,11 +31,11 @@ func TestRoutesOfTheExample(t *testing.T) {
 		listeners := []string{"-http", "-status"}
 		routes := func(tr *tree) facts {
 			addrs := ports.Pick(t, len(listeners)+1)
-			args := []string{"-bind", addrs[len(listeners)]}
+			args := []string{"DISTLOCK_OPEN_DASHBOARD=true", tr.command(t, example), "-bind", addrs[len(listeners)]}
 			for i, flag := range listeners {
 				args = append(args, flag, addrs[i])
 			}
-			p := startProcess(t, tr.command(t, example), args...)
+			p := startProcess(t, "env", args...)
 			p.await("an order", func() bool { return request(http.MethodPost, addrs[0], "/order").status == http.StatusOK })
 			f := facts{}
 			for i, flag := range listeners {

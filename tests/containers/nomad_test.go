@@ -20,7 +20,7 @@ func startNomad(t *testing.T) *nomad {
 		n.shops = append(n.shops, shop{
 			name:      fmt.Sprintf("node%d", node),
 			web:       fmt.Sprintf("http://10.200.0.1%d:8080", node),
-			dashboard: fmt.Sprintf("http://10.200.0.1%d:8090", node),
+			dashboard: fmt.Sprintf("http://anna:lab@10.200.0.1%d:8090", node),
 		})
 	}
 	commands := n.headerCommands("shop.nomad.hcl", 2)

@@ -20,6 +20,7 @@ func startAt(t *testing.T, net *simnet.Net, ip string, cfg distlock.Config) (*di
 	host := simhost.Host{Net: net, IP: ip, Clock: simhost.NewClock()}
 	log := new(fixture.Log)
 	cfg.Bind, cfg.Group, cfg.Insecure, cfg.Logger = ip+":7950", "shop", true, log.Logger()
+	cfg.OpenDashboard = true
 	c, err := testhook.Start(cfg, testhook.Environment{Network: host.NewInstance(), Clock: host.Clock, Machine: host.Machine()})
 	if err != nil {
 		t.Fatal(err)

@@ -50,7 +50,7 @@ func TestProcessThatRunsAloneSaysSo(t *testing.T) {
 				var log fixture.Log
 				env := testhook.Machine()
 				env.Network, env.Clock = simnet.New(1).Host("127.0.0.1"), simhost.NewClock()
-				cfg := distlock.Config{Bind: "127.0.0.1:7950", Expect: c.expect, Witness: c.witness, Logger: log.Logger()}
+				cfg := distlock.Config{Bind: "127.0.0.1:7950", Expect: c.expect, Witness: c.witness, Logger: log.Logger(), OpenDashboard: true}
 				m, err := testhook.Join(t.Context(), cfg, env)
 				if err != nil {
 					t.Fatal(err)

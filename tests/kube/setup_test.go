@@ -40,7 +40,7 @@ func TestSetupRunsAsShipped(t *testing.T) {
 			return nil
 		})
 	}
-	s.kubectl("exec " + p.Name + " -- /distlock top 127.0.0.1:8090/")
+	s.kubectl("exec " + p.Name + " -- /distlock top anna:" + adminPassword + "@127.0.0.1:8090/")
 	s.kubectl("exec " + p.Name + " -- /distlock run migration -- /distlock version")
 	s.apply(s.manifest("job.yaml"))
 	s.kubectl("wait job/shop-migrate --for=condition=Complete --timeout=" + patience.String())

@@ -51,7 +51,7 @@ func main() {
 
 	// Keep a trailing newline, so that this shop can join those of examples/http.
 	cfg.Secret = cmp.Or(os.Getenv("DISTLOCK_SECRET"), cfg.Secret)
-	cfg.Operator = operator // authorizes dashboard actions
+	cfg.Operator = operator // authorizes access to the dashboard
 	if err := incluster.Configure(&cfg); err != nil {
 		log.Fatal(err)
 	}

@@ -51,6 +51,8 @@ func join(ctx context.Context, s start, w distlock.Witness) (locks, error) {
 		DataDir:    s.Dir,
 		SessionTTL: sessionTTL,
 		Logger:     slog.New(slog.NewTextHandler(os.Stderr, nil)), // a file in the demo's folder
+
+		OpenDashboard: true, // serveDashboard listens on loopback
 	}
 	if w != nil {
 		cfg.Witness = w

@@ -39,7 +39,7 @@ func mountIncidents(t *testing.T, mux *http.ServeMux) {
 func record(mux *http.ServeMux, scene string, c *distlock.Cluster) {
 	answer := httptest.NewRecorder()
 	c.Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/overview", nil))
-	mux.Handle("/"+scene+"/", new(dashboard.Handler))
+	mux.Handle("/"+scene+"/", &dashboard.Handler{Open: true})
 	mux.HandleFunc("/"+scene+"/overview", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(answer.Body.Bytes()) })
 }
 

@@ -25,6 +25,7 @@ func mountInvented(mux *http.ServeMux) {
 		"/after-outage/": afterOutageView(), "/takeover/": takeoverView(),
 	} {
 		mux.Handle(path, &dashboard.Handler{
+			Open:     true,
 			Overview: func(context.Context) diagnose.Overview { return diagnose.Diagnose(v) },
 			Keys: func(_ context.Context, q diagnose.KeyQuery) (diagnose.KeyPage, error) {
 				other := func(k diagnose.Key) bool { return !strings.HasPrefix(k.Key, q.Prefix) }

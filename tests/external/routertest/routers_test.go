@@ -54,6 +54,7 @@ func mounts(h http.Handler) []mount {
 // The test sends the requests of the page's script, through a proxy that passes on Host.
 func TestPageWorksInEachRouter(t *testing.T) {
 	c := distlocktest.New(t, 1, func(_ int, cfg *distlock.Config) {
+		cfg.OpenDashboard = false
 		cfg.Operator = func(*http.Request) (string, error) { return "anna", nil }
 	}).Member(0)
 	for _, m := range mounts(c.Handler()) {

@@ -202,7 +202,7 @@ func (s *site) addNeighbor(ip string) {
 
 func (s *site) newProcess(kind string) *process {
 	m := s.NewMember()
-	m.Config = distlock.Config{Name: fmt.Sprint(kind, "-", m.Index), Bind: port, Logger: m.Config.Logger}
+	m.Config = distlock.Config{Name: fmt.Sprint(kind, "-", m.Index), Bind: port, Logger: m.Config.Logger, OpenDashboard: true}
 	return &process{Member: m, site: s, exited: make(chan struct{})}
 }
 

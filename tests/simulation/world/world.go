@@ -65,7 +65,7 @@ func (w *World) NewMember() *Member {
 	m := &Member{World: w, Index: i, IP: simhost.IP(i), Clock: simhost.NewClock()}
 	m.Config = distlock.Config{
 		Name: fmt.Sprintf("m%d", i), Bind: m.IP + ":7950", Insecure: true, SessionTTL: 2 * time.Second,
-		Logger: w.Logs.Logger(i),
+		Logger: w.Logs.Logger(i), OpenDashboard: true,
 	}
 	m.Hooks.Store = SkipSync
 	m.Hooks.Yield = func() { time.Sleep(time.Duration(m.Lag.Load())) }
