@@ -83,11 +83,17 @@ func (c *call) unlock() error {
 	}
 	fmt.Fprintln(c.dialog(), "Force-unlocking cancels the holder's context but does not wait for its code to return.\n"+
 		"A holder that is paused or ignores its context may still write; only fencing prevents that.")
+	done := "Force-unlocked. The key is freed once the holder is notified or its session expires. Its code may still be running."
+	for _, h := range page.Keys[0].Holders {
+		if h.Fence == fence && h.Cooldown > 0 {
+			fmt.Fprintln(c.dialog(), h.CooldownWarning())
+			done = "Force-unlocked. The cooldown begins once the holder is notified or its session expires. Its code may still be running."
+		}
+	}
 	if !c.confirmed(fmt.Sprintf("Force-unlock %q with fence %d?", key, fence)) {
 		return errors.New("not confirmed; nothing was changed. In a script, pass --yes")
 	}
-	return c.act(url.Values{"key": {key}, "fence": {fmt.Sprint(fence)}},
-		"Force-unlocked. The key is freed once the holder is notified or its session expires. Its code may still be running.")
+	return c.act(url.Values{"key": {key}, "fence": {fmt.Sprint(fence)}}, done)
 }
 
 // mayHold reports whether k is key, and has a holder with fence or holders that are not listed.
@@ -112,6 +118,7 @@ func (c *call) reform() error {
 		return fmt.Errorf("nothing to reform: %s reports no missing processes; follow the advice above, or retry after 30 seconds without a leader", cell(o.From))
 	}
 	line("Reform discards all held locks, except detached ones that the witness or a remaining process knows of.")
+	line(diagnose.PausesAfterReform)
 	line("It starts a new cluster without:")
 	for _, name := range o.Gone {
 		line("  " + name)

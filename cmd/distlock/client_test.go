@@ -221,3 +221,14 @@ func TestReadingAPrivateDashboard(t *testing.T) {
 		t.Setenv("DISTLOCK_AUTHORIZATION", "")
 	}
 }
+
+func TestUnlockNamesTheCooldown(t *testing.T) {
+	h := fakeDashboard(diagnose.Facts{}, nil)
+	h.Keys = func(context.Context, diagnose.KeyQuery) (diagnose.KeyPage, error) {
+		return diagnose.KeyPage{Keys: []diagnose.Key{{Key: "k", Holders: []diagnose.Holder{{Member: "shop-1", Fence: 7, Cooldown: 600}}}}}, nil
+	}
+	out, err := try("unlock -y anna:hush@HOST k 7", serveOnly(t, h))
+	if err != nil || !strings.Contains(out, "blocks the key for another 10 min") || strings.Contains(out, "is freed") {
+		t.Errorf("got %v and %q, want the cooldown", err, out)
+	}
+}

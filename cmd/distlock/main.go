@@ -114,6 +114,9 @@ type command struct {
 	plain bool
 }
 
+const paused = "Paused. The job is cancelled and will not start anywhere until it is resumed.\n" +
+	"Without a DataDir or a witness, the pause is lost if all voters and standbys stop."
+
 var commands = map[string]command{
 	"top":     {(*call).top, 0, 0, true},
 	"ls":      {(*call).ls, 0, 2, true},
@@ -121,7 +124,7 @@ var commands = map[string]command{
 	"members": {(*call).members, 0, 0, false},
 	"jobs":    {(*call).jobs, 0, 0, false},
 	"trigger": {controlJob("Triggered. The job will run once, as soon as no other run is active."), 1, 1, false},
-	"pause":   {controlJob("Paused. The job is cancelled and will not start anywhere until it is resumed."), 1, 1, false},
+	"pause":   {controlJob(paused), 1, 1, false},
 	"resume":  {controlJob("Resumed."), 1, 1, false},
 	"reform":  {(*call).reform, 0, -1, false},
 }

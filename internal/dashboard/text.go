@@ -64,6 +64,9 @@ func writeAdvised(w io.Writer, o diagnose.Overview, address string) {
 		// they may have been released afterwards.
 		writeKeys(w, cmp.Or(o.Stale, o.At), o.Waiting)
 	}
+	if len(o.Waiting) >= diagnose.MaxWaiting {
+		line("The list stops at %d keys. All keys are at …/keys.", diagnose.MaxWaiting)
+	}
 	if o.WaitingPartial {
 		line("Too many waiters: some keys may be missing.")
 	}
@@ -171,11 +174,14 @@ func writeKeys(w io.Writer, now time.Time, keys []diagnose.Key) {
 		}
 		for _, h := range k.Holders {
 			age := max(now.Sub(h.Since), 0).Truncate(time.Second)
-			row(holderCell(h), age.String(), strconv.FormatUint(h.Fence, 10), h.Where, expiryText(h))
+			row(holderCell(h), age.String(), strconv.FormatUint(h.Fence, 10), h.Where, secondsText(h.ExpiresIn))
 		}
 		if k.MoreHolders > 0 {
 			row(fmt.Sprintf("(%d more)", k.MoreHolders), "", "", "", "")
-		} else if len(k.Holders) == 0 {
+		}
+		if k.CooldownLeft > 0 {
+			row("(cooldown)", "", "", "", secondsText(k.CooldownLeft))
+		} else if len(k.Holders)+k.MoreHolders == 0 {
 			row("", "", "", "", "")
 		}
 	}
@@ -190,13 +196,12 @@ func holderCell(h diagnose.Holder) string {
 	return h.Member
 }
 
-// expiryText returns the time until h expires, rounded up to whole seconds, or "" if it has no
-// known expiry.
-func expiryText(h diagnose.Holder) string {
-	if h.ExpiresIn == 0 {
+// secondsText returns a duration rounded up to whole seconds, or "" for 0.
+func secondsText(seconds float64) string {
+	if seconds == 0 {
 		return ""
 	}
-	return (time.Duration(math.Ceil(h.ExpiresIn)) * time.Second).String()
+	return (time.Duration(math.Ceil(seconds)) * time.Second).String()
 }
 
 func writeWorstKeys(w io.Writer, now time.Time, keys []diagnose.WorstKey) {
@@ -204,7 +209,7 @@ func writeWorstKeys(w io.Writer, now time.Time, keys []diagnose.WorstKey) {
 	for _, k := range keys {
 		note := ""
 		if k.Election {
-			note = "election"
+			note = "possible election"
 		}
 		rows = append(rows, []string{
 			quoteKey(k.Key, k.KeyBase64), strconv.Itoa(k.GaveUp + k.Interrupted), strconv.Itoa(k.Refused), diagnose.Millis(k.Longest), diagnose.Age(now.Sub(k.Last)) + " ago", note,

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -22,18 +23,19 @@ import (
 // a takeover or Reform. It returns when the node stops.
 func (n *Node) watchAbandonment() {
 	var last *replica.Replica // the last replica that belonged to a cluster
+	var lastCluster wire.UUID
 	for {
 		changed := n.Changed()
 		cluster := n.Identity.ClusterID()
 		rep := n.LocalRaft.Replica()
-		if last != nil && last.FSM.View().Cluster() != cluster {
+		if last != nil && lastCluster != cluster {
 			abandoned := last
 			n.Go(func() { n.abandoned(abandoned) })
 			last = nil
 		}
 		var forget <-chan time.Time
-		if rep != nil && rep.FSM.View().Cluster() == cluster && !cluster.IsZero() {
-			last = rep
+		if rep != nil && n.clusterOf(rep) == cluster && !cluster.IsZero() {
+			last, lastCluster = rep, cluster
 		} else if last != nil {
 			// The local Raft server stopped. If the cluster isn't abandoned soon, this process has merely
 			// become a client, and its copy of the state is out of date.
@@ -49,6 +51,12 @@ func (n *Node) watchAbandonment() {
 	}
 }
 
+// clusterOf returns the cluster of the running replica rep. After a restart, its state may not say,
+// because Raft applies no log entries until it has a leader.
+func (n *Node) clusterOf(rep *replica.Replica) wire.UUID {
+	return cmp.Or(rep.FSM.View().Cluster(), n.Identity.RaftClusterID())
+}
+
 // legacy is what a server passes on from the cluster that it has abandoned.
 type legacy struct {
 	cluster wire.UUID
@@ -61,14 +69,15 @@ type legacy struct {
 // abandonedReason is the reason in the warnings about lost job state.
 const abandonedReason = "this process has abandoned its cluster"
 
-// abandoned passes on the state of rep, and logs the job state that is lost regardless.
+// abandoned passes on the state of rep, and reports the job state that is lost regardless.
 func (n *Node) abandoned(rep *replica.Replica) {
 	view, date, err := rep.LastState(n.ctx)
 	if err != nil || n.Membership.Leaving() {
 		return
 	}
 	now := n.Config.Hooks.WallClock()
-	isRecent := !date.IsZero() // a log that was only loaded from disk may be of any age
+	// A log that was only loaded from disk may be of any age.
+	isRecent := !date.IsZero() && !rep.FSM.View().Cluster().IsZero()
 	l := legacy{cluster: view.Cluster(), date: date}
 	switch {
 	case !view.Witnessed():
@@ -76,12 +85,12 @@ func (n *Node) abandoned(rep *replica.Replica) {
 		if isRecent {
 			l.pauses, l.atRisk.Paused, lost.Paused = jobs.SavePauses(view, now), lost.Paused, nil
 		}
-		lost.Log(n.Config.Logger, abandonedReason)
+		n.reportLoss(lost, abandonedReason)
 	case !view.Dissolved():
 		// Some jobs may not have fit into the witness record. The next cluster only learns how many were
 		// left out, so log the details here.
 		_, lost := jobs.Save(view, now)
-		lost.Log(n.Config.Logger, jobs.RecordFull)
+		n.reportLoss(lost, jobs.RecordFull)
 	}
 	if isRecent {
 		l.locks = view.Outlasting(math.MaxInt, func(key string) bool { return jobs.StoresState(view, key) })
@@ -89,6 +98,12 @@ func (n *Node) abandoned(rep *replica.Replica) {
 	if len(l.locks) > 0 || l.pauses != nil {
 		n.passOn(l)
 	}
+}
+
+// reportLoss reports lost job state in the log and on the dashboard.
+func (n *Node) reportLoss(lost jobs.Loss, reason string) {
+	lost.Log(n.Config.Logger, reason)
+	n.Dashboard.RecordLostPauses(lost.Paused)
 }
 
 // passOn offers l to each new cluster, until one has started to grant locks or the node stops.
@@ -105,7 +120,7 @@ func (n *Node) passOn(l legacy) {
 			return
 		}
 		if !inTime {
-			l.atRisk.Log(n.Config.Logger, abandonedReason)
+			n.reportLoss(l.atRisk, abandonedReason)
 			return
 		}
 		if n.restorePauses(l, next) {
@@ -139,7 +154,7 @@ func (n *Node) restorePauses(l legacy, cluster wire.UUID) bool {
 	defer cancel()
 	if runner := n.Jobs(); runner != nil && l.pauses != nil {
 		if _, err := runner.Restore(ctx, l.pauses, n.Go); err != nil {
-			l.atRisk.Log(n.Config.Logger, err.Error())
+			n.reportLoss(l.atRisk, err.Error())
 		}
 	}
 	for n.Identity.ClusterID() == cluster {

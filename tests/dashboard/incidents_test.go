@@ -92,8 +92,55 @@ func TestElectionsAreNoAlarm(t *testing.T) {
 		}
 		for i := 0; i < 40 && !t.Failed(); i++ {
 			time.Sleep(2 * time.Second)
-			wantAnswer(t, c.Member(3), "", green+`\n`)
+			wantAnswer(t, c.Member(3), "", green+`(  polls: .* looks like a leader election.*\n.*\n)?\n`)
 		}
 		wantAnswer(t, c.Member(3), "", `(?m)^polls .* election$`, `!tries`)
+	})
+}
+
+// One retrying client behind a hung holder can't be told from an election.
+func TestAGuessedElectionHidesNoFailures(t *testing.T) {
+	incident(t, func(t *testing.T, c *distlocktest.Cluster) {
+		go c.Member(0).Do(t.Context(), "sku-42", work(time.Hour))
+		time.Sleep(time.Second)
+		for range 8 {
+			c.Member(1).Lock(t.Context(), "sku-42", distlock.Wait(4*time.Second))
+			time.Sleep(time.Second)
+		}
+		time.Sleep(reported)
+		wantAnswer(t, c.Member(3), "", green, `9 lock calls, 8 failed`,
+			`sku-42: 8 calls timed out.*looks like a leader election`, `check whether its holder on m0 hangs`)
+	})
+}
+
+func TestACooldownIsNamed(t *testing.T) {
+	incident(t, func(t *testing.T, c *distlocktest.Cluster) {
+		go c.Member(0).Do(t.Context(), "sku-42", work(time.Hour), distlock.Cooldown(10*time.Minute))
+		time.Sleep(time.Second)
+		go c.Member(1).Lock(t.Context(), "sku-42")
+		time.Sleep(time.Second)
+		wantAnswer(t, c.Member(3), "overview", `"cooldown_s":600`, `!cooldown_left_s`)
+		if err := c.Member(2).ForceUnlock(t.Context(), "sku-42"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(90 * time.Second)
+		const row = `(?m)^sku-42 +\(cooldown\) .* m1 +8m3\ds$`
+		wantAnswer(t, c.Member(3), "", green, `sku-42: blocked by a cooldown for another 8 min`, row)
+		wantAnswer(t, c.Member(3), "keys", row)
+	})
+}
+
+func TestReleasedLocksAreCountedAsListed(t *testing.T) {
+	incident(t, func(t *testing.T, c *distlocktest.Cluster) {
+		m := c.Member(3)
+		go m.RunShards(t.Context(), "orders", 1, func(ctx context.Context, _ int) error { return untilCancelled(ctx) })
+		if _, err := m.LockAll(t.Context(), []string{"a", "b"}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second)
+		wantAnswer(t, c.Member(0), "", `Held 3,`)
+		c.Kill(3)
+		time.Sleep(20 * time.Second)
+		wantAnswer(t, c.Member(0), "", `m3 expired; 3 locks released`)
 	})
 }

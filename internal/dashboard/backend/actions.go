@@ -39,6 +39,7 @@ func (b *Backend) Force(ctx context.Context, revoke func(context.Context, string
 		b.cfg.Logger.Warn("lock forced: an operator has revoked it; "+
 			"the holder's code may still be running, so check any data it writes without a fencing token",
 			"operator", operator, "key", key, "member", holder, "fence", fence)
+		b.recordAction(operator, "force-unlocked "+diagnose.KeyText(key))
 		return nil
 	case errors.Is(err, base.ErrHeld):
 		return fmt.Errorf("%w: another grant holds %s now", diagnose.ErrConflict, diagnose.KeyText(key))
@@ -145,5 +146,6 @@ func (b *Backend) Reform(ctx context.Context, gone []string) error {
 
 // RecordReform adds an event stating that the named process reformed the cluster.
 func (b *Backend) RecordReform(by string) {
-	b.history.add(diagnose.Note{At: b.cfg.Hooks.WallClock(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks were lost", Member: by})
+	b.history.addReform(diagnose.Note{At: b.cfg.Hooks.WallClock(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks were lost", Member: by})
+	b.served.invalidate() // the cached overview still offers the reform
 }

@@ -80,8 +80,12 @@ type Backend struct {
 	meta          func() gossip.Meta
 	rejectedPeers func() []mux.RejectedPeer
 
-	history   history
-	ledger    ledger
+	history history
+	ledger  ledger
+	// ownActions holds the actions that this process served, and reportedActions those that it
+	// learned of as the leader.
+	ownActions, reportedActions auditLog
+
 	absences  absences
 	leaderLog leaderLog // only used by LogLeader
 	// refusal is the leader's reason for refusing to open a session, as passed to SetRefusal.
@@ -106,6 +110,7 @@ type Backend struct {
 	lastFromLeader diagnose.Overview
 	shown          atomic.Pointer[diagnose.Overview] // the latest overview built for HTTP clients
 	reforming      atomic.Bool
+	pauseLoss      atomic.Pointer[pauseLoss]
 	setup          atomic.Pointer[diagnose.Setup]        // the last result of watchSetup
 	undialable     atomic.Pointer[[]diagnose.Undialable] // the last result of WatchDials
 	conflicts      atomic.Pointer[conflictCheck]         // the last result of probeForeignMembers

@@ -2,12 +2,14 @@ package backend
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 )
 
 // A cache holds a single value for a fixed duration. Only one caller at a time recomputes it.
 type cache[T any] struct {
-	keep time.Duration
+	keep      time.Duration
+	isInvalid atomic.Bool
 
 	// slot is a lock that guards the fields below. It is a channel because blocking on a mutex would
 	// keep virtual time from advancing in tests.
@@ -29,6 +31,9 @@ func (c *cache[T]) get(ctx context.Context, compute func() (T, error)) (none T, 
 	case <-ctx.Done():
 		return none, ctx.Err()
 	}
+	if c.isInvalid.Swap(false) {
+		c.until = time.Time{}
+	}
 	if !time.Now().Before(c.until) {
 		value, err := compute()
 		if err != nil {
@@ -39,3 +44,6 @@ func (c *cache[T]) get(ctx context.Context, compute func() (T, error)) (none T, 
 	}
 	return c.value, nil
 }
+
+// invalidate makes the next call of get recompute the value. It does not block.
+func (c *cache[T]) invalidate() { c.isInvalid.Store(true) }

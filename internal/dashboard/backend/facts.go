@@ -24,7 +24,7 @@ import (
 const (
 	// An overview lists at most maxWaitingKeys contended keys and maxClients clients. Those with
 	// problems come first.
-	maxWaitingKeys = 50
+	maxWaitingKeys = diagnose.MaxWaiting
 	maxClients     = 100
 	// maxLook limits how many waiters an overview scans. If there are more, WaitingPartial is set.
 	maxLook = 200_000
@@ -78,6 +78,8 @@ func (b *Backend) termFacts(term *leader.Term, committed uint64, members []membe
 	addJobs(&v, state, b.cfg.Hooks.WallClock())
 	v.OmittedJobs = b.bootstrap.omittedJobs()
 	b.history.addTo(&v)
+	v.Events = mergeNotes(v.Events, b.reportedActions.list())
+	v.Events = mergeNotes(v.Events, b.ownActions.list())
 	b.addRejected(&v)
 	followers = b.addServers(&v, term, committed, members)
 	addMembers(&v, members)
@@ -174,14 +176,15 @@ type serverFacts struct {
 
 	Undialable []diagnose.Undialable `json:"Undialable,omitempty"`
 
-	SawLostWrite bool `json:"SawLostWrite,omitempty"` // see diagnose.Facts.SawLostWrite
+	SawLostWrite bool     `json:"SawLostWrite,omitempty"` // see diagnose.Facts.SawLostWrite
+	LostPauses   []string `json:"LostPauses,omitempty"`   // see diagnose.Facts.LostPauses
 }
 
 func (b *Backend) ownFacts() serverFacts {
 	return serverFacts{
 		Member: b.cfg.Name, Zone: b.cfg.Zone, Slowest: b.bootstrap.slowestLogWrite(), Mistakes: b.cfg.Setup.Mistakes,
 		Certificate: b.host.CertificateWarning(), Undialable: b.undialableVoters(),
-		SawLostWrite: b.bootstrap.sawLostWrite(),
+		SawLostWrite: b.bootstrap.sawLostWrite(), LostPauses: b.lostPauses(),
 	}
 }
 
@@ -190,6 +193,7 @@ func (f serverFacts) addProblemsTo(v *diagnose.Facts) {
 	addMistakes(v, f.Member, f.Mistakes)
 	v.AddCertificate(f.Member, f.Certificate)
 	v.Undialable = append(v.Undialable, f.Undialable...)
+	v.LostPauses = append(v.LostPauses, f.LostPauses...)
 	if f.SawLostWrite {
 		v.SawLostWrite = append(v.SawLostWrite, f.Member)
 	}
@@ -246,6 +250,7 @@ func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 	v := diagnose.Facts{
 		LeaderLost: b.leaderLost(), LocksEnd: b.bootstrap.sessionDeadline(), Durable: probed.Durable,
 		Missing: probed.Missing, Advice: probed.Advice, Isolated: probed.Isolated, ShutOut: probed.Rejected, Unaccounted: probed.Unaccounted,
+		Reformed: b.history.reformedAt(),
 		NoVoters: probed.Voters == 0 && b.bootstrap.isFormed(),
 	}
 	v.At = time.Now()

@@ -60,6 +60,7 @@ type history struct {
 	expired     ring[diagnose.Note]
 	opened      time.Time // when the cluster formed
 	replaced    time.Time // when a new cluster last took over, losing all locks
+	reformed    time.Time // when this process last took part in a reform
 	voters      map[wire.UUID]bool
 	votersSince time.Time // when the number of voters last changed
 	former      []string  // names of former voters, most recent first
@@ -75,6 +76,19 @@ func (r *history) add(events ...diagnose.Note) {
 	for _, e := range events {
 		r.events.add(e, maxEvents)
 	}
+}
+
+func (r *history) addReform(e diagnose.Note) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.reformed = e.At
+	r.events.add(e, maxEvents)
+}
+
+func (r *history) reformedAt() time.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.reformed
 }
 
 func (r *history) addRoutine(e diagnose.Note) {

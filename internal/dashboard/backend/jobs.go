@@ -16,8 +16,13 @@ import (
 // maxJobActions limits concurrent job actions, which can outlive their HTTP requests.
 const maxJobActions = 16
 
-var jobActions = map[string]func(*jobs.Runner, context.Context, string) error{
-	"trigger": (*jobs.Runner).Trigger, "pause": (*jobs.Runner).Pause, "resume": (*jobs.Runner).Resume,
+var jobActions = map[string]struct {
+	perform func(*jobs.Runner, context.Context, string) error
+	done    string // the verb for the event
+}{
+	"trigger": {(*jobs.Runner).Trigger, "triggered"},
+	"pause":   {(*jobs.Runner).Pause, "paused"},
+	"resume":  {(*jobs.Runner).Resume, "resumed"},
 }
 
 // Jobs lists all jobs with a linearizable read. It fails if no leader responds within 900 ms, or if
@@ -59,10 +64,11 @@ func (b *Backend) controlJobFor(operator, action, key string) error {
 	ctx, cancel := context.WithTimeout(b.ctx, 3*b.bootstrap.clusterTTL())
 	defer cancel()
 	log := b.cfg.Logger
-	switch err := jobActions[action](b.host.Jobs(), ctx, key); {
+	switch err := jobActions[action].perform(b.host.Jobs(), ctx, key); {
 	case err == nil:
 		log.Warn("job changed: an operator requested this, so no action is needed",
 			"operator", operator, "key", key, "cause", action)
+		b.recordAction(operator, jobActions[action].done+" job "+diagnose.KeyText(key))
 		return nil
 	case errors.Is(err, jobs.ErrUnknown):
 		return diagnose.ErrNoJob

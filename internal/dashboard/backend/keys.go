@@ -184,12 +184,13 @@ func holderOf(state *raftfsm.View, g raftfsm.GrantInfo) diagnose.Holder {
 func keyOf(state *raftfsm.View, k raftfsm.Summary, now time.Time) diagnose.Key {
 	key := diagnose.Key{
 		Mode: modes[k.Mode], Limit: int(k.Limit), Waiters: k.AllWaiters, GaveUp: k.GaveUp, MoreHolders: k.MoreHolders,
-		Next: []string{}, Holders: []diagnose.Holder{},
+		Next: []string{}, Holders: []diagnose.Holder{}, CooldownLeft: float64(state.CooldownLeft(k.Key)) / 1000,
 	}
 	key.Key, key.KeyBase64 = diagnose.Readable(k.Key)
 	for _, g := range k.Holders {
 		h := holderOf(state, g)
 		h.ExpiresIn = float64(g.LeftAt(now.UnixMicro())) / 1000
+		h.Cooldown = float64(state.CooldownOf(k.Key, g.Fence)) / 1000
 		key.Holders = append(key.Holders, h)
 	}
 	for i, w := range k.Waiters {

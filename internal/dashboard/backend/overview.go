@@ -111,7 +111,7 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	v.Waiting = notNull(v.Waiting)
 	v.Jobs = notNull(v.Jobs)
 	v.Members = notNull(v.Members)
-	v.Events = notNull(v.Events)
+	v.Events = notNull(mergeNotes(v.Events, b.ownActions.list()))
 	h := &v.History
 	h.Step = int(step / time.Second)
 	h.Grants = notNull(h.Grants)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/transport/rpc"
@@ -19,7 +20,7 @@ import (
 // The leader copies the worst keys to the voters and standbys, so that they survive a leader
 // change.
 //
-// Reports are never resent, because losing one does less harm than counting it twice. A release
+// Statistics are never resent, because losing some does less harm than counting twice. A release
 // that doesn't support these calls responds with an error and keeps the connection open.
 
 const (
@@ -40,6 +41,8 @@ type report struct {
 	Member   string         `json:"Member"`
 	Calls    wire.CallStats `json:"Calls,omitzero"`
 	Holdings wire.Holdings  `json:"Holdings"`
+	// Actions lists the operator actions that the process has served, if the leader may lack any.
+	Actions []diagnose.Note `json:"Actions,omitempty"`
 }
 
 // A route identifies the current leader, either by its term (if this process leads) or by a
@@ -60,7 +63,8 @@ type reporter struct {
 	hasStarted bool // this process was able to acquire locks at an earlier report
 
 	route        route
-	sentHoldings wire.Holdings // the held locks last reported to the current leader
+	sentHoldings wire.Holdings   // the held locks last reported to the current leader
+	sentActions  []diagnose.Note // the actions that the current leader has acknowledged
 
 	copiedAt time.Time
 	// copied holds the version of the contended key list (ledger.version) that each follower was last
@@ -114,8 +118,13 @@ func (r *reporter) send() {
 	if to != r.route {
 		r.route = to
 		r.sentHoldings = wire.Holdings{}
+		r.sentActions = nil
 	}
-	hasNews := r.hasCalls() || !reflect.DeepEqual(r.next.Holdings, r.sentHoldings)
+	r.next.Actions = nil
+	if actions := r.ownActions.list(); to.term == nil && !slices.Equal(actions, r.sentActions) {
+		r.next.Actions = actions
+	}
+	hasNews := r.hasCalls() || r.next.Actions != nil || !reflect.DeepEqual(r.next.Holdings, r.sentHoldings)
 	if !hasNews || to == (route{}) {
 		return
 	}
@@ -124,7 +133,10 @@ func (r *reporter) send() {
 	} else if body, err := json.Marshal(&r.next); err == nil {
 		ctx, cancel := context.WithTimeout(r.ctx, reportEvery)
 		defer cancel()
-		_, _ = to.conn.Call(ctx, wire.CallReport, body) // best effort; never resent
+		// The statistics are never resent. Actions are, because the leader ignores duplicates.
+		if _, err := to.conn.Call(ctx, wire.CallReport, body); err == nil && r.next.Actions != nil {
+			r.sentActions = r.next.Actions
+		}
 	}
 	r.next.Calls = wire.CallStats{}
 	r.sentHoldings = r.next.Holdings
@@ -176,6 +188,7 @@ func (b *Backend) Receive(kind uint8, body []byte) error {
 	r, err := decode[report](body)
 	if err == nil {
 		b.ledger.add(&r, term.View(), b.cfg.Hooks.WallClock())
+		b.reportedActions.add(r.Actions[:min(len(r.Actions), maxActions)]...)
 	}
 	return err
 }

@@ -48,13 +48,14 @@ const (
 	maxWorstKeys = 10
 )
 
-// Calls summarizes the last minute's lock calls across all processes, excluding those made by jobs
-// and by election polling.
+// Calls summarizes the last minute's lock calls across all processes, excluding those made by
+// jobs.
 type Calls struct {
 	All     int     `json:"all"`
 	Failed  int     `json:"failed"`
 	Cluster Latency `json:"cluster"` // time from the call to the leader's first response
-	// Queue is the time from the leader's first response to the grant or the caller's timeout.
+	// Queue is the time from the leader's first response to the grant or the caller's timeout. It
+	// omits timeouts on keys that look like leader elections.
 	Queue Latency `json:"queue"`
 }
 
@@ -126,9 +127,9 @@ func (r *Reports) IsElection(key string) bool {
 // isElection reports whether the application appears to use the key for leader election: the holder
 // watches for the loss of its lock, and every other process polls for the key in a single loop.
 //
-// A leaked lock doesn't qualify, because nobody watches it. Nor does a lock whose holder is hung,
-// because the requests for that lock overlap, come from the holder's own process, or aren't
-// repeated.
+// A leaked lock doesn't qualify, because nobody watches it. A hung holder usually doesn't either,
+// because the requests for its lock overlap, come from the holder's own process, or aren't
+// repeated. This is still a guess, so Facts.elections reports it.
 func (k ReportedKey) isElection() bool {
 	isWatched := k.Last.Sub(k.Watched) < watchedFor
 	isPolled := k.Repeated > 0 && 3*k.Repeated >= k.GaveUp+k.Refused
@@ -161,11 +162,37 @@ func (v *Facts) callers() {
 		return
 	}
 	c := v.Reports.withoutPolls(&v.Reports.Minute)
-	v.Calls = &Calls{All: c.All, Failed: c.Failed(), Cluster: latencyOf(&c.Cluster), Queue: latencyOf(queueTimes(&c))}
+	failed := v.Reports.Minute.Failed()
+	v.Calls = &Calls{All: max(v.Reports.Minute.All, failed), Failed: failed, Cluster: latencyOf(&c.Cluster), Queue: latencyOf(queueTimes(&c))}
 	v.WorstKeys = v.Reports.worstKeys()
 	v.failing(&c)
+	v.elections()
 	v.slowCluster(&c)
 	v.slowQueue(&c)
+}
+
+// elections reports the timeouts that failing ignores because their key looks like a leader
+// election. A hung holder with a single retrying client looks the same, so the operator has to
+// decide. The finding is informational, because a real election must not page anyone.
+func (v *Facts) elections() {
+	named := 0
+	for _, k := range v.Reports.Hour {
+		timeouts := k.timeoutsIn(&v.Reports.Minute)
+		if timeouts == 0 || !k.isElection() || named == maxStuck {
+			continue
+		}
+		named++
+		holder := "its holder"
+		if k.Holder.Name() != "" {
+			holder = "its holder " + placeOf(k.Holder)
+		}
+		f := Finding{ID: "election", Since: k.Holder.Since}
+		f.Key, _ = Readable(string(k.Key))
+		f.Text = fmt.Sprintf("%s: %s timed out in the last minute. This looks like a leader election, so it raises no alarm.",
+			KeyText(string(k.Key)), Count(timeouts, "call", "calls"))
+		f.Help = "That is a guess: the holder watches its lock, and callers retry in a loop. If the key is no election, check whether " + holder + " hangs."
+		v.inform(f)
+	}
 }
 
 // queueTimes returns the distribution of queue waits, including calls that timed out. Each
@@ -262,8 +289,11 @@ func (v *Facts) failing(c *wire.CallStats) {
 	if name := v.failedHolder(c, &latest); name != "" {
 		help = name + " failed while holding locks. Callers have to wait for those keys until the holder's session expires, which takes up to SessionTTL."
 	}
-	if slices.ContainsFunc(v.Reports.Hour, func(k ReportedKey) bool { return k.Holder.Detached && k.timedOutIn(c) }) {
+	if slices.ContainsFunc(v.Reports.Hour, func(k ReportedKey) bool { return k.Holder.Detached && k.timeoutsIn(c) > 0 }) {
 		help = detachedHelp
+	}
+	if slices.ContainsFunc(v.Waiting, func(k Key) bool { return k.isCoolingDown() && k.GaveUp > 0 }) {
+		help = cooldownHelp
 	}
 	if n := len(v.stuckKeys()); n > 0 { // the "stuck" findings already give advice
 		headline += ", and " + stuckText(n)
@@ -289,9 +319,14 @@ func (v *Facts) failing(c *wire.CallStats) {
 	v.add(level, headline+".", f)
 }
 
-// timedOutIn reports whether any of the given calls timed out waiting for k.
-func (k ReportedKey) timedOutIn(calls *wire.CallStats) bool {
-	return slices.ContainsFunc(calls.Keys, func(c wire.KeyCalls) bool { return c.GaveUp > 0 && bytes.Equal(c.Key, k.Key) })
+// timeoutsIn returns how many of the given calls timed out waiting for k.
+func (k ReportedKey) timeoutsIn(calls *wire.CallStats) int {
+	for _, c := range calls.Keys {
+		if bytes.Equal(c.Key, k.Key) {
+			return c.GaveUp
+		}
+	}
+	return 0
 }
 
 // failedHolder returns the name of a process whose failure explains the last minute's timeouts, or
@@ -300,7 +335,7 @@ func (k ReportedKey) timedOutIn(calls *wire.CallStats) bool {
 func (v *Facts) failedHolder(minute, latest *wire.CallStats) string {
 	for _, k := range v.Reports.Hour {
 		isDown := slices.ContainsFunc(v.Members, func(m Member) bool { return m.Name == k.Holder.Member && m.State != Alive })
-		if isDown && k.timedOutIn(minute) {
+		if isDown && k.timeoutsIn(minute) > 0 {
 			return k.Holder.Member
 		}
 	}
@@ -318,6 +353,7 @@ const (
 	hotKeyHelp      = "A holder was slow, or calls arrived faster than holders could finish. Shorten the critical section, or split the key."
 	overtakenHelp   = "Another cluster has probably written to the same store. Look for a process with a different Group or witness, and stop it. The callers' logs show the key."
 	interruptedHelp = "Waiting used up too much of the deadline. Limit it with the Wait option, so that callers who acquire the lock have time to finish."
+	cooldownHelp    = "A holder lost a lock that has the Cooldown option. The cooldown gives its work time to stop, and can't be cut short."
 	detachedHelp    = "If the holder of a detached lock has crashed or hangs, wait for the expiry, or force-unlock the key once the work has stopped. " +
 		"Otherwise, hold it for less time or split the key."
 )

@@ -38,7 +38,7 @@ func TestFindingsAboutCallers(t *testing.T) {
 		"always slow":           {timed(10, 440*ms, 440*ms, 0), "warn slow-cluster"},
 		"few slow calls":        {timed(9, ms, 440*ms, 2000*ms), "ok"},
 		"long queue":            {timed(10, ms, ms, 2000*ms), "ok slow-queue"},
-		"election":              {at(wire.KeyCalls{GaveUp: 20, Repeated: 18, Watched: now}, old), "ok"},
+		"election":              {at(wire.KeyCalls{GaveUp: 20, Repeated: 18, Watched: now}, old), "ok election"},
 		"retries behind a leak": {at(wire.KeyCalls{GaveUp: 20, Repeated: 18}, old), "bad failing"},
 		"single requests":       {at(wire.KeyCalls{GaveUp: 20, Repeated: 2, Watched: now}, old), "bad failing"},
 		"crowded requests":      {at(wire.KeyCalls{GaveUp: 20, Repeated: 15, Concurrent: 3, Watched: now}, old), "bad failing"},

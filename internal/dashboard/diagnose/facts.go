@@ -20,6 +20,7 @@ type Facts struct {
 	NoSession  bool      `json:"-"` // the serving process has had no session in its cluster yet
 	LeaderLost time.Time `json:"-"` // when the serving process lost its leader; zero if it has one
 	LocksEnd   time.Time `json:"-"` // when held locks expire if no leader returns
+	Reformed   time.Time `json:"-"` // when the serving process last took part in a reform
 	Advice     string    `json:"-"` // what the operator should do if there is no leader
 
 	Durable  bool             `json:"Durable"`
@@ -47,6 +48,9 @@ type Facts struct {
 	// SawLostWrite lists the processes that noticed within LostWriteFor that the witness had lost a
 	// write. It covers the voters, standbys and the serving process, and may contain duplicates.
 	SawLostWrite []string `json:"SawLostWrite,omitempty"`
+	// LostPauses lists the jobs that were paused in the previous cluster, but aren't in this one. It
+	// covers what the voters, standbys and the serving process know, and may contain duplicates.
+	LostPauses []string `json:"LostPauses,omitempty"`
 	// OmittedJobs is the number of jobs that didn't fit in the witness record.
 	OmittedJobs int `json:"OmittedJobs,omitempty"`
 

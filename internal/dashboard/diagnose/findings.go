@@ -28,6 +28,9 @@ const (
 	slowWrite = 100 * time.Millisecond
 	// fullPercent is the percentage of a limit at which we warn that the cluster is near it.
 	fullPercent = 80
+	// formingFor is how long a new cluster may take to form after a reform. It covers the wait for
+	// unresponsive addresses, and an election.
+	formingFor = 10 * time.Second
 	// fewVotersAfter is how long a shortage of voters is treated as temporary. It is longer than it
 	// takes to replace a voter.
 	fewVotersAfter = time.Minute
@@ -37,6 +40,13 @@ const noLocks = "No locks can be granted."
 
 func (v *Facts) noMajority() {
 	if v.LeaderLost.IsZero() || v.At.Sub(v.LeaderLost) < NoLeaderAfter {
+		return
+	}
+	// While the new cluster forms, the probes report the processes that the operator has already
+	// confirmed, and live ones that haven't responded yet. Don't ask for another reform.
+	if !v.LeaderLost.After(v.Reformed) && v.At.Sub(v.Reformed) < formingFor {
+		text := noLocks + " The cluster was reformed at " + v.clock(v.Reformed) + ", and the new one is forming."
+		v.alarm(noLocks, Finding{ID: "no-majority", Since: v.LeaderLost, Text: text, Help: "This takes a few seconds."})
 		return
 	}
 	f := Finding{ID: "no-majority", Since: v.LeaderLost, Text: noLocks, Help: sentence(v.Advice)}

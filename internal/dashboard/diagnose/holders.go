@@ -3,6 +3,7 @@ package diagnose
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -113,6 +114,9 @@ func (v *Facts) stuckKey(k Key) Finding {
 	case h.Detached:
 		help = "Check " + suspect + ", and any process that it passed the handle to. Force-unlock the key once the work has stopped."
 	}
+	if fence != 0 && h.Cooldown > 0 {
+		help += " " + h.CooldownWarning()
+	}
 	holder := holderText(h)
 	if others := len(k.Holders) - 1 + k.MoreHolders; others > 0 {
 		holder += " and " + Number(others) + " more"
@@ -123,6 +127,18 @@ func (v *Facts) stuckKey(k Key) Finding {
 	}
 	text := fmt.Sprintf("%s: held by %s for %s. %s", KeyText(k.Key), holder, Age(v.At.Sub(h.Since)), harm)
 	return Finding{ID: "stuck", Key: k.Key, Fence: fence, Since: h.Since, Text: text, Help: help}
+}
+
+// cooldowns explains why requests are waiting for a key that nobody holds.
+func (v *Facts) cooldowns() {
+	named := 0
+	for _, k := range v.Waiting {
+		if v.Proven && k.isCoolingDown() && named < maxStuck {
+			named++
+			text := KeyText(k.Key) + ": blocked by a cooldown for another " + Age(seconds(math.Ceil(k.CooldownLeft))) + "."
+			v.inform(Finding{ID: "cooldown", Key: k.Key, Text: text, Help: cooldownHelp})
+		}
+	}
 }
 
 func (v *Facts) longHolders() {

@@ -3,6 +3,7 @@ package diagnose
 import (
 	"cmp"
 	"errors"
+	"math"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -59,7 +60,12 @@ type Key struct {
 	Queue       []Waiter `json:"queue,omitempty"` // the first MaxListed waiters
 	Stuck       bool     `json:"stuck,omitempty"`
 	Unserved    bool     `json:"unserved,omitempty"` // the queue has grown since the last grant
+	// CooldownLeft is the number of seconds until the cooldowns of the key's lost grants end, or 0.
+	CooldownLeft float64 `json:"cooldown_left_s,omitempty"`
 }
+
+// isCoolingDown reports whether only a cooldown blocks k.
+func (k Key) isCoolingDown() bool { return k.CooldownLeft > 0 && len(k.Holders) == 0 }
 
 // Holder describes one holder of a lock.
 type Holder struct {
@@ -76,6 +82,9 @@ type Holder struct {
 	Detached bool      `json:"detached,omitempty"`
 	// ExpiresIn is the number of seconds until the grant expires, or 0 if there is no known expiry.
 	ExpiresIn float64 `json:"expires_in_s,omitempty"`
+	// Cooldown is the number of seconds that the key stays blocked if the grant is lost or
+	// force-unlocked.
+	Cooldown float64 `json:"cooldown_s,omitempty"`
 	// Revoked is set if the lock was force-unlocked, and the holder hasn't acknowledged that yet.
 	Revoked     bool   `json:"revoked,omitempty"`
 	Value       string `json:"value,omitempty"`
@@ -84,6 +93,14 @@ type Holder struct {
 
 // Name returns the name of the holder's process, or "" if it is unknown.
 func (h Holder) Name() string { return cmp.Or(h.Member, h.Process) }
+
+// CooldownWarning says what h's cooldown means for a force-unlock. It returns "" if h has none.
+func (h Holder) CooldownWarning() string {
+	if h.Cooldown == 0 {
+		return ""
+	}
+	return "The lock has a cooldown, so it blocks the key for another " + Age(seconds(math.Ceil(h.Cooldown))) + " after a force-unlock."
+}
 
 // Waiter is a request in the queue of a key.
 type Waiter struct {

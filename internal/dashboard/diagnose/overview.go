@@ -12,6 +12,9 @@ const (
 	Bad  Level = "bad"
 )
 
+// MaxWaiting limits Overview.Waiting. page.js uses the same number.
+const MaxWaiting = 50
+
 // Overview is the response to GET overview. Lists that aren't tagged omitempty are never null.
 type Overview struct {
 	At    time.Time `json:"at"`
@@ -35,15 +38,18 @@ type Overview struct {
 	Witness Witness  `json:"witness,omitzero"` // absent without a witness
 	Now     Totals   `json:"now"`
 	History History  `json:"history"`
-	// Waiting lists the contended keys, without their full queues or their holders' values.
+	// Waiting lists up to MaxWaiting contended keys, without their full queues or their holders'
+	// values.
 	Waiting []Key `json:"waiting"`
 	// WaitingPartial is set if Waiting may be incomplete, because there were too many waiters to scan.
-	WaitingPartial bool     `json:"waiting_partial,omitempty"`
-	Jobs           []Job    `json:"jobs"` // at most 50; jobs with problems come first
-	MoreJobs       int      `json:"more_jobs,omitempty"`
-	Members        []Member `json:"members"` // the leader, voters, standbys, then some clients
-	Clients        Clients  `json:"clients"`
-	Events         []Note   `json:"events"` // the latest first
+	WaitingPartial bool  `json:"waiting_partial,omitempty"`
+	Jobs           []Job `json:"jobs"` // at most 50; jobs with problems come first
+	MoreJobs       int   `json:"more_jobs,omitempty"`
+	// PauseLasts is a sentence that says which restarts a job's pause survives.
+	PauseLasts string   `json:"pause_lasts,omitempty"`
+	Members    []Member `json:"members"` // the leader, voters, standbys, then some clients
+	Clients    Clients  `json:"clients"`
+	Events     []Note   `json:"events"` // the latest first
 	// Calls and WorstKeys summarize recent lock calls. They are absent if there is no leader, or if
 	// the leader's release doesn't collect call statistics.
 	Calls     *Calls     `json:"calls,omitempty"`

@@ -38,7 +38,7 @@ func Number(n int) string {
 	return fmt.Sprintf("%s,%03d", Number(n/1000), n%1000)
 }
 
-// Age returns d in one unit, rounded down, such as "4 min".
+// Age returns d rounded down, such as "4 min" or "1 h 59 min".
 func Age(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
@@ -47,9 +47,9 @@ func Age(d time.Duration) string {
 	case d < time.Hour:
 		return fmt.Sprintf("%d min", d/time.Minute)
 	case d < 2*day:
-		return fmt.Sprintf("%d h", d/time.Hour)
+		return strings.TrimSuffix(fmt.Sprintf("%d h %d min", d/time.Hour, d%time.Hour/time.Minute), " 0 min")
 	}
-	return fmt.Sprintf("%d days", d/day)
+	return strings.TrimSuffix(fmt.Sprintf("%d days %d h", d/day, d%day/time.Hour), " 0 h")
 }
 
 func plural(n int, one, many string) string {

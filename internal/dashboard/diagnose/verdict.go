@@ -30,6 +30,7 @@ func Diagnose(v Facts) Overview {
 	v.Findings = []Finding{}
 	v.Gone = nil
 	v.Voters.Wanted = v.WantedVoters
+	v.PauseLasts = v.pauseLasts()
 	if v.Stopped {
 		v.Verdict = Verdict{Bad, v.From + " has left the cluster. Ask another process."}
 		if v.Failure != "" {
@@ -41,8 +42,8 @@ func Diagnose(v Facts) Overview {
 	for _, check := range []func(){ // the most urgent first
 		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.noSession, v.memoryFull, v.witness,
 		v.descriptors, v.callers, v.stuck, v.undialable, v.noSpareVoter, v.memoryNearlyFull, v.full,
-		v.certificates, v.jobs, v.longHolders, v.disk, v.rejectedPeers, v.witnessLacks, v.setup,
-		v.detachedWait, v.omittedJobs, v.fewVoters, v.mistyped, v.old,
+		v.certificates, v.jobs, v.longHolders, v.cooldowns, v.disk, v.rejectedPeers, v.witnessLacks, v.setup,
+		v.detachedWait, v.omittedJobs, v.fewVoters, v.mistyped, v.old, v.lostPauses,
 		v.witnessOutage, v.replaced, v.lost, // last, so past events don't hide current problems
 	} {
 		check()

@@ -1,0 +1,46 @@
+package backend
+
+import (
+	"slices"
+	"time"
+
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/jobs"
+)
+
+// maxLostPauses keeps serverFacts small. The finding names even fewer jobs.
+const maxLostPauses = 50
+
+// pauseLoss lists the paused jobs that this process couldn't pass on to a new cluster.
+type pauseLoss struct {
+	keys []string
+	at   time.Time
+}
+
+// RecordLostPauses notes that a new cluster may run the jobs with the given keys, although they
+// were paused. It does not block.
+func (b *Backend) RecordLostPauses(keys []string) {
+	if len(keys) > 0 {
+		b.pauseLoss.Store(&pauseLoss{slices.Clone(keys), time.Now()})
+	}
+}
+
+// lostPauses returns the recently recorded jobs that aren't paused now. Another process may have
+// restored their pauses, so it returns nothing unless this process has a copy of the state.
+func (b *Backend) lostPauses() (keys []string) {
+	loss := b.pauseLoss.Load()
+	if loss == nil || time.Since(loss.at) >= diagnose.LostPausesFor {
+		return nil
+	}
+	state, at := b.ownCopy()
+	if state == nil || state.InGracePeriod() {
+		return nil
+	}
+	paused := jobs.AtRisk(state, at).Paused
+	for _, key := range loss.keys {
+		if len(keys) < maxLostPauses && !slices.Contains(paused, key) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}

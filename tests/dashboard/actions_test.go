@@ -1,0 +1,122 @@
+package dashboard_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
+	"github.com/godistlock/distlock/internal/harness/webtest"
+	"github.com/godistlock/distlock/internal/sim/simnet"
+)
+
+func anna(*http.Request) (string, error) { return "anna", nil }
+
+func act(t *testing.T, c *distlock.Cluster, action, form string) {
+	t.Helper()
+	if w := webtest.Send(c.Handler(), "POST /"+action+" "+form); w.Code != http.StatusNoContent {
+		t.Fatalf("POST /%s %s = %d %s, want 204", action, form, w.Code, w.Body)
+	}
+}
+
+func TestActionsAreEventsOnEveryDashboard(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 5, func(i int, cfg *distlock.Config) { cfg.NoVote, cfg.Operator = i > 2, anna })
+		client := c.Member(3)
+		go client.RunCron(t.Context(), "report", distlock.Manual(), func(context.Context, time.Time) error { return nil })
+		l, err := client.Lock(t.Context(), "sku-42")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, action := range []string{"pause", "resume", "trigger"} {
+			time.Sleep(time.Second)
+			act(t, client, action, "key=report")
+		}
+		act(t, client, "unlock", fmt.Sprint("key=sku-42&fence=", uint64(l.Fence())))
+		check := func(m *distlock.Cluster) {
+			t.Helper()
+			var got []string
+			for _, e := range overviewOf(t, m).Events {
+				if action, ok := strings.CutPrefix(e.Text, "anna "); ok {
+					got = append(got, action)
+				}
+			}
+			if want := []string{"force-unlocked sku-42", "triggered job report", "resumed job report", "paused job report"}; !slices.Equal(got, want) {
+				t.Errorf("actions on %s = %q, want %q", m.Status().Name, got, want)
+			}
+		}
+		check(client)
+		time.Sleep(reported)
+		check(client)
+		check(c.Member(4))
+		c.Kill(c.Leader())
+		time.Sleep(2 * reported)
+		check(c.Member(4))
+	})
+}
+
+func TestReformIsNotOfferedAgainWhileTheClusterForms(t *testing.T) {
+	for _, n := range []int{3, 4} {
+		synctest.Test(t, func(t *testing.T) {
+			c := distlocktest.New(t, n, func(_ int, cfg *distlock.Config) { cfg.DataDir, cfg.Operator = t.TempDir(), anna })
+			time.Sleep(5 * time.Second)
+			c.Kill(1)
+			c.Kill(2)
+			time.Sleep(advice.GoneAfter + 10*time.Second)
+			act(t, c.Member(0), "reform", url.Values{"gone": overviewOf(t, c.Member(0)).Gone}.Encode())
+			for i := 0; i < 80 && !t.Failed(); i++ {
+				for _, survivor := range []int{0, 3}[:n-2] {
+					wantAnswer(t, c.Member(survivor), "", `!distlock reform`, `!missing: `, `!with Reform`)
+				}
+				time.Sleep(250 * time.Millisecond)
+			}
+			wantAnswer(t, c.Member(0), "", `Locks are granted`)
+		})
+	}
+}
+
+// A log that was only loaded from disk may be of any age, so Reform doesn't restore its pauses.
+func TestLostPausesAreAFinding(t *testing.T) {
+	for name, restarts := range map[string]bool{"the survivor keeps running": false, "the survivor restarts": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				net, dir := simnet.New(1), t.TempDir()
+				start := func(i int) *distlock.Cluster {
+					name := fmt.Sprint("m", i)
+					peers := []string{"10.0.0.1:7950", "10.0.0.2:7950", "10.0.0.3:7950"}
+					c, _ := startAt(t, net, fmt.Sprint("10.0.0.", i), distlock.Config{Name: name, Peers: peers, DataDir: dir + "/" + name, Operator: anna})
+					go c.RunSingleton(t.Context(), "mailer", untilCancelled)
+					return c
+				}
+				m, second, third := start(1), start(2), start(3)
+				time.Sleep(30 * time.Second)
+				wantAnswer(t, m, "overview", `"pause_lasts":"The pause is stored on disk`)
+				act(t, m, "pause", "key=mailer")
+				time.Sleep(time.Second)
+				second.Close()
+				third.Close()
+				if restarts {
+					m.Close()
+					m = start(1)
+				}
+				time.Sleep(time.Minute)
+				act(t, m, "reform", url.Values{"gone": overviewOf(t, m).Gone}.Encode())
+				time.Sleep(time.Minute)
+				if restarts {
+					wantAnswer(t, m, "", `Job mailer was paused in the previous cluster`, `!\(paused\)`)
+					act(t, m, "pause", "key=mailer")
+					time.Sleep(2 * reported)
+				}
+				wantAnswer(t, m, "", `!previous cluster`, `\(paused\)`)
+			})
+		})
+	}
+}
