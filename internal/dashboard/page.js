@@ -1,13 +1,16 @@
 // Keys and names may contain any bytes, so all data enters the page as text nodes.
-const POLL_MS = 2000, TIMEOUT_MS = 3000, MAX_RETRY_MS = 8000, MAX_OPEN = 8, POINTS = 180;
+const POLL_MS = 2000, TIMEOUT_MS = 3000, MAX_RETRY_MS = 8000, MAX_OPEN = 8, MAX_KEYS = 50, POINTS = 180;
 const SYMBOLS = { ok: '●', info: '●', warn: '▲', bad: '■' };
 const UNKNOWN_HOLDER = 'The holder of this detached lock is unknown, but its work may still be running.';
+const PAUSES_AFTER_REFORM = 'Paused jobs start again, unless the witness or a voter or standby that has kept running knows of the pause.';
+const NO_MATCH = 'No key in use begins with this text. Search matches the exact beginning of a key, and is case-sensitive.';
 
 let view; // the last overview
 let failure; // set while requests fail
 let browsing = false; // list all keys in use, not only those with waiters
 let found; // the last answer to a search
 const opened = new Map(); // the details of open rows, by key ID
+let allJobs; // the last full list of jobs, while the page shows more than the overview has
 let openJob; // the ID of the open row of a job
 const expanded = new Set(); // the lists that show all their items
 
@@ -95,16 +98,20 @@ function clock(time, length = 8) {
 const age = time => duration(seconds(time) - seconds(view.stale ?? view.at));
 
 function duration(s) {
-  const [size, unit] = s < 60 ? [1, 's'] : s < 3600 ? [60, 'min'] : s < 172800 ? [3600, 'h'] : [86400, 'days'];
-  return s < 1 ? '< 1 s' : `${Math.floor(s / size)} ${unit}`;
+  const part = (n, unit) => n >= 1 && `${Math.floor(n)} ${unit}`;
+  const parts = s < 60 ? [part(s, 's')] : s < 3600 ? [part(s / 60, 'min')]
+    : s < 172800 ? [part(s / 3600, 'h'), part(s % 3600 / 60, 'min')] : [part(s / 86400, 'days'), part(s % 86400 / 3600, 'h')];
+  return present(parts).join(' ') || '< 1 s';
 }
 
-// fold returns the items to show, and a button that shows or hides the rest.
-function fold(noun, items, keep) {
-  const first = items.filter(keep), all = expanded.has(noun), rest = items.length - first.length;
+// fold returns the items to show, and a button that shows or hides the rest. unloaded counts the
+// items that the page only requests once the list is expanded.
+function fold(noun, items, keep, unloaded = 0) {
+  const first = items.filter(keep), all = expanded.has(noun), rest = items.length - first.length + unloaded;
   return [all ? items : first, rest && button('link', all ? `Show fewer ${noun}s` : `Show ${count(rest, `more ${noun}`)}`, () => {
     if (!expanded.delete(noun)) expanded.add(noun);
     render();
+    if (unloaded) poll();
   })];
 }
 
@@ -112,6 +119,7 @@ const align = name => /Waiting|Gave up|Timed out|Refused|wait|Latest|Log/.test(n
 const table = (caption, columns, bodies) => el('table', {}, el('caption', {}, caption),
   el('thead', {}, el('tr', {}, columns.map(name => el('th', { scope: 'col', class: align(name) }, name)))), bodies);
 
+const lastKnown = time => `Last known state as of ${clock(time)}.`;
 const knowsLocks = () => view.proven || !!view.stale;
 
 function render() {
@@ -121,7 +129,7 @@ function render() {
   document.body.className = present([view && 'loaded', failure && 'offline', !view?.proven && 'stale']).join(' ');
   $('verdict').className = `card ${failure ? '' : level}`;
   patch($('headline'), symbol(level), el('span', {}, text));
-  patch($('answered'), failure?.message ?? [el('time', {}, clock(view.at)), ' ', prose(`UTC${zone()}, answered by ${view.from}`)]);
+  patch($('answered'), failure ? explain(failure) : [el('time', {}, clock(view.at)), ' ', prose(`UTC${zone()}, answered by ${view.from}`)]);
   if (!view) return;
   patch($('group'), view.group);
   patch($('findings'), findings());
@@ -136,13 +144,20 @@ function render() {
   patch($('member-list'), members());
 }
 
+// explain describes a failed request. A proxy responds with 502 or 504 if the process is gone.
+function explain(error) {
+  const isGone = error.cause ? [502, 504].includes(error.cause.status) : error.name !== 'SyntaxError';
+  return isGone ? `${view?.from ?? 'The process'} is not responding. If it has stopped, open the dashboard of another process.` : error.message;
+}
+
 function findings() {
   if (!view.findings.length) return small(failure ? `Last answer: ${view.verdict.text}` : view.proven && 'Nothing needs your attention.');
   // Several stuck keys must not hide a missing voter.
   const all = view.findings, kinds = all.filter((f, i) => f.id !== all[i - 1]?.id);
   const first = [...new Set([...kinds, ...all])].slice(0, 3);
   const [shown, more] = fold('finding', all, f => first.includes(f));
-  return [el('ul', {}, shown.map(f => el('li', { key: f.id }, mark(f.level), el('div', {},
+  // The key keeps a focused button from being reused for another grant.
+  return [el('ul', {}, shown.map(f => el('li', { key: `${f.id} ${f.fence} ${f.key}` }, mark(f.level), el('div', {},
     el('p', {}, prose(f.text.replace(`${view.verdict.text} `, ''))), f.help && small(prose(f.help)), remedy(f))))), more];
 }
 
@@ -204,21 +219,30 @@ function keys() {
   // An open row stays when its last waiter leaves.
   for (const [id, detail] of opened) if (!list.some(k => keyID(k) === id)) list.push(detail.key);
   const [shown, more] = fold('key', list, (k, i) => search || i < 5 || opened.has(keyID(k)));
-  const none = search ? found ? found.error ?? 'No matching keys are in use.' : 'Searching…'
+  const none = search ? found ? found.error ?? (found.text ? NO_MATCH : 'No keys are in use.') : 'Searching…'
     : view.proven ? 'No requests are waiting for a lock.' : 'Only a leader knows which requests are waiting.';
-  const note = search ? shown.length && (found?.error ?? (found?.next && 'More keys match. Type a longer prefix.'))
-    : view.stale ? `Last known state as of ${clock(view.stale)}.` : view.waiting_partial && 'Too many waiters: some keys may be missing.';
+  const note = present(search ? [
+    shown.length && found?.error, found?.stale && lastKnown(found.stale),
+    found?.partial && 'This process only remembers keys that had waiters. Ask a voter or standby for the rest.',
+    found?.next && `The list stops at ${count(found.keys.length, 'key')}. Type more of the key's beginning.`,
+  ] : [
+    view.stale && lastKnown(view.stale), view.waiting_partial && 'Too many waiters: some keys may be missing.',
+    view.waiting.length >= MAX_KEYS && `The list stops at ${MAX_KEYS} keys. Search to find others.`,
+  ]).join(' ');
   return [
     shown.length ? table('Keys, holders and waiters', KEY_COLUMNS, shown.map(keyRow)) : empty(none),
     foot(more, note && small(note), button('link', search ? 'Back to waiting keys' : 'List all keys in use', () => browse(!search))),
   ];
 }
 
+const cooldownLeft = k => `cooldown, ${duration(Math.ceil(k.cooldown_left_s))} left`;
+
 function keyRow(k) {
   const id = keyID(k), detail = opened.get(id), [first] = k.holders;
   const others = k.holders.length - 1 + (k.more_holders ?? 0);
   const cells = [
-    first ? [heldBy(first), others && small(` +${number(others)}`), el('p', {}, small(code(first.where)))] : small('nobody'),
+    first ? [heldBy(first), others && small(` +${number(others)}`), el('p', {}, small(code(first.where)))]
+      : k.cooldown_left_s ? state('info', cooldownLeft(k)) : small('nobody'),
     first && age(first.since),
     k.unserved ? state('warn', number(k.waiters)) : number(k.waiters),
     k.stuck && !k.unserved ? state('warn', number(k.gave_up)) : small(number(k.gave_up)),
@@ -252,11 +276,13 @@ function keyDetail({ key: k, canForce, error }) {
     !holderName(h) && el('p', {}, small(UNKNOWN_HOLDER)),
     el('dl', {}, field('Fence', code(`${h.fence}`)),
       h.expires_in_s && field('Expires', `in ${duration(h.expires_in_s)}`),
+      h.cooldown_s && field('Cooldown', duration(h.cooldown_s)),
       field('Where', code(h.where) || small('Pass distlock.Caller() to Lock to see the line of code.')),
       h.value && field('Value', code(printable(h.value, h.value_base64))))),
     canForce && button('action bad', 'Force-unlock…', () => askForce(k, h)));
   return [
-    el('p', {}, code(keyName(k)), small(' · ', k.limit ? `semaphore, limit ${number(k.limit)}` : k.mode, error && ` · ${error}`)),
+    el('p', {}, code(keyName(k)), small(' · ', k.limit ? `semaphore, limit ${number(k.limit)}` : k.mode,
+      k.cooldown_left_s && ` · ${cooldownLeft(k)}`, error && ` · ${error}`)),
     k.holders.length && [el('h3', {}, 'Holders', k.more_holders && ` (${number(k.more_holders)} not shown)`),
       el('ul', {}, k.holders.map(holder))],
     k.queue && [el('h3', {}, 'Waiters in queue order', k.waiters > k.queue.length && ` (the first ${k.queue.length})`),
@@ -274,7 +300,7 @@ function calls() {
   const line = k => {
     const cells = [number(k.gave_up + (k.interrupted ?? 0)), number(k.refused), ms(k.longest_wait_ms), clock(k.last)];
     return el('tr', { key: keyID(k) },
-      el('th', { scope: 'row' }, el('b', { title: keyName(k) }, breakable(shorten(keyName(k)))), ' ', k.election && el('span', { class: 'role' }, 'election')),
+      el('th', { scope: 'row' }, el('b', { title: keyName(k) }, breakable(shorten(keyName(k)))), ' ', k.election && el('span', { class: 'role' }, 'possible election')),
       columns.slice(1).map((name, i) => el('td', { class: align(name), 'data-label': name }, cells[i])));
   };
   return [el('dl', {}, fact('Failed in the last minute', number(failed), `of ${number(all)}`), time('cluster', cluster), time('queue', queue)),
@@ -282,11 +308,15 @@ function calls() {
 }
 
 const JOB_COLUMNS = ['Job', 'Runs on', 'Last run', 'Last success', 'Next tick'];
+const JOB_RESULTS = { pause: 'The job is paused.', resume: 'The job is resumed.', trigger: 'The job runs as soon as no other run is active.' };
 
 function jobs() {
-  const [shown, more] = fold('job', view.jobs, (j, i) => i < 8 || keyID(j) === openJob);
-  return [table('Cluster jobs', JOB_COLUMNS, shown.map(jobRow)),
-    foot(more, view.more_jobs && small(`${count(view.more_jobs, 'more job')}: see the /jobs endpoint.`))];
+  const listed = new Set(view.jobs.map(keyID)), rest = allJobs?.jobs?.filter(j => !listed.has(keyID(j))) ?? [];
+  const unloaded = Math.max(0, (view.more_jobs ?? 0) - rest.length);
+  const [shown, more] = fold('job', [...view.jobs, ...rest], (j, i) => i < 8 || keyID(j) === openJob, unloaded);
+  const note = present([view.stale && lastKnown(view.stale),
+    allJobs && unloaded && expanded.has('job') && `The list lacks ${count(unloaded, 'job')}.`, allJobs?.error]).join(' ');
+  return [table('Cluster jobs', JOB_COLUMNS, shown.map(jobRow)), foot(more, note && small(note))];
 }
 
 // lastResult says what has become of the last run, in the words of diagnose.Job.Result.
@@ -322,7 +352,8 @@ function jobRow(j) {
 function jobDetail(j) {
   const { last } = j, cron = j.kind === 'cron';
   const action = (verb, endpoint, text) => button('action info', `${verb}…`,
-    () => ask(`${verb} ${shorten(keyName(j))}`, endpoint, keyParam('key', j), el('p', {}, text)));
+    () => ask(`${verb} ${shorten(keyName(j))}`, { endpoint, params: keyParam('key', j), done: JOB_RESULTS[endpoint], sent: () => focusRow('jobs', j) },
+      el('dl', {}, field('Job', code(keyName(j)))), el('p', {}, text)));
   return [
     el('p', {}, code(keyName(j)), small(' · ', j.shards ? `${j.runs ?? 0} of ${count(j.shards, 'shard')} running` : j.kind)),
     el('dl', {}, j.running.length && field('Runs on', prose(`${j.running.join(', ')}${j.more_running ? ', …' : ''} since ${clock(j.since)}`)),
@@ -331,7 +362,7 @@ function jobDetail(j) {
       j.retry && field('Retry', moment(j.retry)), j.next && field('Next tick', moment(j.next))),
     view.asked && offer(view.can_operate, j.paused ? action('Resume', 'resume', 'The job can run again. Ticks that were due while it was paused are skipped.') : [
       cron && !j.unattended && action('Run', 'trigger', 'The job runs once, on one process, and never overlaps another run.'),
-      action('Pause', 'pause', 'The job is cancelled. No process will start it until you resume it, even after restarts.')]),
+      action('Pause', 'pause', `The job is cancelled. No process will start it until you resume it. ${view.pause_lasts ?? ''}`)]),
   ];
 }
 
@@ -343,7 +374,7 @@ function events() {
 
 function members() {
   const [shown, more] = fold('client', view.members, (m, i) => m.role !== 'client' || i < (m.state === 'alive' ? 5 : 10));
-  const { all, alive } = view.clients;
+  const { all, alive } = view.clients, listed = view.members.filter(m => m.role === 'client').length;
   const line = m => {
     const leads = m.name === view.leader?.name, up = m.state === 'alive';
     return el('tr', { key: m.name },
@@ -353,7 +384,7 @@ function members() {
       el('td', { class: 'number' }, view.proven && !leads && m.role !== 'client' && m.behind !== null && small(`${number(m.behind)} behind`)));
   };
   return [table('Cluster processes', ['Name', 'State', view.members.some(m => m.zone) ? 'Address · zone' : 'Address', 'Log'], el('tbody', {}, shown.map(line))),
-    foot(all && small(alive < all && `${number(alive)} of `, `${count(all, 'client')} alive`), more)];
+    foot(all && small(alive < all && `${number(alive)} of `, `${count(all, 'client')} alive`, listed < all && `. The list stops at ${listed}.`), more)];
 }
 
 // askForce sends the fence that the page shows now, even if the page changes behind the dialog.
@@ -361,32 +392,50 @@ function askForce(k, h) {
   const name = holderName(h), who = name ?? 'the holder';
   const next = k.holders.length > 1 ? 'Only this grant is revoked' : k.next.length ? `${k.next[0]} is next` : 'The key becomes free';
   const when = name ? `, at the latest when ${name}'s session expires (${view.session_ttl_s} s)` : '';
-  ask(`Force-unlock ${shorten(keyName(k))}`, 'unlock', { ...keyParam('key', k), fence: h.fence },
-    el('p', {}, prose(`${name ? `${name} must stop using the lock.` : UNKNOWN_HOLDER} ${next}${when}.`)),
+  const outcome = h.cooldown_s
+    ? `A cooldown of ${duration(h.cooldown_s)} begins${when}, and can't be cut short. ${next}${k.holders.length > 1 ? '' : ' after that'}.`
+    : `${next}${when}.`;
+  const sent = () => {
+    if (!opened.has(keyID(k))) opened.set(keyID(k), { key: k });
+    focusRow('keys', k);
+  };
+  ask(`Force-unlock ${shorten(keyName(k))}`, { endpoint: 'unlock', params: { ...keyParam('key', k), fence: h.fence }, sent },
+    el('dl', {}, field('Key', code(keyName(k))), field('Fence', code(`${h.fence}`))),
+    el('p', {}, prose(`${name ? `${name} must stop using the lock.` : UNKNOWN_HOLDER} ${outcome}`)),
     el('p', {}, prose(`If ${who} is paused or ignores its context, it may still write later; only a fencing token check can reject that write.`)));
 }
 
 function askReform() {
   const { gone } = view, many = gone.length > 1;
-  ask(`Reform ${view.group}`, 'reform', {},
+  ask(`Reform ${view.group}`, { endpoint: 'reform' },
     el('p', {}, `You confirm that ${join(gone)} ${many ? 'are' : 'is'} gone for good. `,
       'All locks will be lost, except detached ones that the witness or a remaining process knows of.',
       !view.witness?.in_use && ` If ${many ? 'one of them' : 'it'} is still running, two processes may hold the same lock.`),
+    el('p', {}, PAUSES_AFTER_REFORM),
     el('p', {}, el('b', {}, `${view.from} cannot tell a dead process from a broken network. `),
       'Check each machine first. If the dashboard on any process says that locks are granted, fix the network instead.'),
     gone.map(value => el('label', {}, el('input', { type: 'checkbox', name: 'gone', value, required: '' }), `${value} is gone for good`)));
 }
 
-const askLogin = () => ask('Log in', 'login', {},
+const askLogin = () => ask('Log in', { endpoint: 'login' },
   el('p', {}, 'Config.Operator has not authorized you. Your browser will prompt for a username and password. If the service has its own login, use that.'));
 
-function ask(action, endpoint, params, ...content) {
+// focusRow focuses the row of a key or job. After an action, the button that started it may vanish.
+function focusRow(section, k) {
+  render();
+  [...$(section).querySelectorAll('tbody')].find(body => body.key === keyID(k))?.querySelector('button').focus();
+}
+
+// ask opens a dialog that posts params to endpoint. After a success it shows done, or else closes.
+// If the request was sent, closing the dialog calls sent.
+function ask(action, { endpoint, params = {}, done, sent }, ...content) {
   const result = el('p', { role: 'alert' }), login = endpoint === 'login';
   const submit = el('button', { class: `action ${/unlock|reform|pause/.test(endpoint) ? 'bad' : 'info'}` }, action);
   const cancel = button('action', 'Cancel', () => $('dialog').close());
   const onsubmit = async event => {
     event.preventDefault();
     const body = new URLSearchParams([...Object.entries(params), ...new FormData(event.target)]);
+    $('dialog').onclose = sent;
     cancel.focus();
     patch(cancel, 'Close');
     submit.remove();
@@ -394,6 +443,7 @@ function ask(action, endpoint, params, ...content) {
     try {
       const answer = await request(endpoint, {}, { method: 'POST', body, ...login && { signal: null } }); // a person types
       if (answer.status !== 204) patch(result, state('info', await answer.text()));
+      else if (done) patch(result, state('ok', done));
       else if (result.isConnected) $('dialog').close();
     } catch (error) {
       patch(result, state('bad', error.cause ? error.message : 'No answer. The outcome is unknown.'));
@@ -401,6 +451,7 @@ function ask(action, endpoint, params, ...content) {
     poll();
   };
   $('dialog').replaceChildren(el('form', { onsubmit }, el('h2', { id: 'question' }, `${action}?`), content, result, el('div', {}, cancel, submit)));
+  $('dialog').onclose = null;
   $('dialog').showModal();
 }
 
@@ -414,19 +465,49 @@ async function request(endpoint, params, options) {
   throw new Error(`${(await answer.text()).trim().slice(0, 300)} (${answer.status})`, { cause: answer });
 }
 
-const getKeys = params => request('keys', params)
-  .then(answer => answer.json()).catch(error => ({ error: error.message }));
+const getList = (endpoint, params) => request(endpoint, params)
+  .then(answer => answer.json()).catch(error => ({ error: explain(error) }));
+
+// getKnown is like getList, but returns the last known state if there is no leader.
+async function getKnown(endpoint, params) {
+  const current = view.proven && await getList(endpoint, params);
+  return current && !current.error ? current : getList(endpoint, { ...params, last_known: 1 });
+}
+
+const utf8 = text => String.fromCharCode(...new TextEncoder().encode(text));
+
+// unescaped reverses keyName. Like utf8, it returns one character for each byte.
+const unescaped = text => utf8(text).replace(/\\(?:\\|(n)|x([\da-f]{2})|u\{([\da-f]{1,5})\})/g, (_, newline, byte, point) =>
+  newline ? '\n' : byte ? String.fromCharCode(parseInt(byte, 16)) : point ? utf8(String.fromCodePoint(parseInt(point, 16))) : '\\');
+
+// findKeys searches for text as it was typed. If no key matches, it tries without surrounding
+// spaces, and then as the page's own spelling of a key.
+async function findKeys(text) {
+  const trimmed = text.trim() || text;
+  let page;
+  for (const prefix of new Set([utf8(text), utf8(trimmed), unescaped(trimmed)])) {
+    page = await getKnown('keys', { prefix_base64: btoa(prefix), limit: MAX_KEYS });
+    if (page.keys?.length) break;
+  }
+  return page;
+}
 
 // loadKeys updates the search and the open rows. After an error they keep their data and the focus.
 async function loadKeys() {
-  const prefix = $('search').value, keys = found?.prefix === prefix ? found.keys : [];
-  if (searching()) found = { prefix, keys, ...await getKeys({ prefix, limit: 50 }) };
+  const text = $('search').value, keys = found?.text === text ? found.keys : [];
+  if (searching()) found = { text, keys, ...await findKeys(text) };
   for (const [id, { key, canForce }] of opened) {
-    const page = view.proven ? await getKeys({ ...keyParam('prefix', key), limit: 1 }) : { error: 'last known state' };
-    const free = { ...key, mode: 'free', limit: 0, holders: [], next: [], queue: null, waiters: 0, gave_up: 0, stuck: false };
+    const page = view.proven ? await getList('keys', { ...keyParam('prefix', key), limit: 1 }) : { error: 'last known state' };
+    const free = { ...key, mode: 'free', limit: 0, holders: [], next: [], queue: null, waiters: 0, gave_up: 0, stuck: false, cooldown_left_s: 0 };
     const current = page.error ? key : page.keys.find(k => keyID(k) === id) ?? free;
     if (opened.has(id)) opened.set(id, { key: current, canForce: page.error ? canForce : page.can_force, error: page.error });
   }
+}
+
+// loadJobs fetches the jobs that don't fit in the overview, if the page shows any of them.
+async function loadJobs() {
+  const isNeeded = view.more_jobs && (expanded.has('job') || openJob && !view.jobs.some(j => keyID(j) === openJob));
+  allJobs = isNeeded ? { jobs: allJobs?.jobs, ...await getKnown('jobs', {}) } : null;
 }
 
 let timer, busy, again, retry = POLL_MS;
@@ -443,6 +524,7 @@ async function poll() {
     failure = null;
     retry = POLL_MS;
     await loadKeys();
+    await loadJobs();
   } catch (error) {
     if (failure) retry = Math.min(2 * retry, MAX_RETRY_MS);
     failure = error;

@@ -90,7 +90,8 @@ scene('large', '3,000 processes and 100,000 keys fit', async page => {
   await inspect(page, 'large');
   await button(page, 'Show 45 more keys').click();
   assert.equal(await page.locator('#keys .row').count(), 50);
-  await see(page, '#jobs .foot', '950 more jobs');
+  await see(page, '#keys .foot', 'The list stops at 50 keys');
+  await see(page, '#jobs .foot', 'Show 992 more jobs');
   await see(page, '#jobs .row', /mailer.*recovered/);
   await see(page, '#jobs .row', /reindex.*cancelled/);
 });
@@ -134,7 +135,8 @@ for (const [name, verdict, selector, text] of [
   ['throttle', /●\s*Locks are granted\./, '#findings', /in a queue, especially for partner/],
   ['paused-leader', /▲.*one more voter failure would lose quorum/, '#member-list tr:has-text("failed")', /7950$/],
   ['replaced', /▲.*locks were lost/, '#event-list', /all locks were lost/],
-  ['election', /Locks are granted\./, '#calls tbody', /controller election/],
+  ['election', /Locks are granted\./, '#calls tbody', /controller possible election/],
+  ['election', /Locks are granted\./, '#findings', /calls timed out.*looks like a leader election.*hangs/],
 ]) {
   scene(name, 'the verdict follows the callers', async page => {
     assert.match(await page.textContent('#headline'), verdict);
@@ -280,7 +282,8 @@ async function confirm(page, endpoint, want, submit, change = form => form) {
   await page.evaluate('void (AbortSignal.timeout = () => {})');
   const [answer] = await Promise.all([page.waitForResponse(`**/${endpoint}`), submit()]);
   assert.equal(answer.status(), want);
-  if (want === 204) await page.locator('dialog').waitFor({ state: 'hidden' });
+  if (want === 204 && endpoint === 'pause') await see(page, '[role=alert]', 'The job is paused.');
+  else if (want === 204) await page.locator('dialog').waitFor({ state: 'hidden' });
   else await see(page, '[role=alert]', `(${want})`);
 }
 
@@ -296,6 +299,7 @@ scene('actions', 'force changes nothing after the holder has changed', async pag
 scene('actions', 'the page continues after a restart of its process', async page => {
   await post('kill');
   await see(page, '[role=status]', /No answer since \d\d:\d\d:\d\d, retrying/);
+  await see(page, 'header', 'shop-1 is not responding');
   await page.screenshot({ path: 'screenshots/no-answer-1280-light.png' });
   await post('start');
   await see(page, '[role=status]', 'Locks are granted');
@@ -375,7 +379,7 @@ scene('pods', 'an operator logs in behind a proxy, and controls jobs and locks',
     const [request] = await Promise.all([page.waitForRequest(r => r.method() === 'POST'), page.locator('dialog').getByText(submit, { exact: true }).click()]);
     assert.equal(await request.headerValue('Sec-Fetch-Site'), null);
     assert.ok([202, 204].includes((await request.response()).status()));
-    await page.keyboard.press('Escape'); // after 202 the dialog stays
+    await page.keyboard.press('Escape'); // the dialog may stay to show the result
     await page.reload();
   };
   await act('Log in…', 'Log in');
@@ -392,6 +396,105 @@ scene('pods', 'an operator logs in behind a proxy, and controls jobs and locks',
   await see(page, '#jobs .row', /mailer.*checkout-api/);
   await act('Force-unlock…', 'Force-unlock sku-42');
   await see(page, '#events', /sku-42 force-unlocked/);
+  await see(page, '#events', 'anna force-unlocked sku-42');
+});
+
+test('private: without an Operator, the page says what to set', async t => {
+  const page = await context.newPage();
+  t.after(() => page.close());
+  assert.equal((await page.goto(`${origin}/closed/`)).status(), 403);
+  assert.match(await page.innerText('body'), /set Config\.Operator.*DISTLOCK_OPEN_DASHBOARD=true/);
+});
+
+test('private: an operator logs in behind a TLS proxy', async t => {
+  const address = `${await (await fetch(`${origin}/private`)).text()}/locks/`.replace('127.0.0.1', 'ops.test');
+  const open = async password => {
+    const own = await browser.newContext({ ignoreHTTPSErrors: true, httpCredentials: { username: 'anna', password } });
+    t.after(() => own.close());
+    const page = await own.newPage();
+    return [page, await page.goto(address)];
+  };
+  const [, refusal] = await open('wrong');
+  assert.equal(refusal.status(), 401);
+  const [page] = await open('secret');
+  await button(page, 'List all keys in use').click();
+  await button(page, 'customer-4711').click();
+  await button(page, 'Force-unlock…').click();
+  const [answer] = await Promise.all([page.waitForResponse('**/unlock'), button(page, 'Force-unlock customer-4711').click()]);
+  assert.ok([202, 204].includes(answer.status()), `status ${answer.status()}`);
+  await see(page, '#events', 'customer-4711 force-unlocked');
+});
+
+scene('operations', 'search explains itself, and accepts what the page shows', async page => {
+  for (const [text, key] of [
+    ['SKU-99 ', 'SKU-99'], ['DOMAIN\\\\user', 'DOMAIN\\\\user'], ['DOMAIN\\user', 'DOMAIN\\\\user'], ['bytes\\xff', 'bytes\\xff'], [' über\\n', 'über\\n'],
+  ]) {
+    await page.fill('#search', 'sku-99');
+    await see(page, '#keys .empty', 'exact beginning of a key, and is case-sensitive');
+    await page.fill('#search', text);
+    await button(page, key).waitFor();
+  }
+});
+
+scene('operations', 'a confirmation shows the whole key and token, also on a small phone', async page => {
+  await page.setViewportSize({ width: 320, height: 640 });
+  await page.fill('#search', 'xxx');
+  await page.locator('#keys .row button[title*="-2-"]').click();
+  await button(page, 'Force-unlock…').waitFor();
+  await page.locator('#keys').screenshot({ path: 'screenshots/holder-320-light.png' });
+  const width = async selector => (await page.locator(selector).boundingBox()).width;
+  assert.equal(await width('.holder > div'), await width('.holder'));
+  const [fence] = (await page.innerText('.detail')).match(/(?<=Fence\s+)\d+/);
+  await button(page, 'Force-unlock…').click();
+  await page.screenshot({ path: 'screenshots/force-dialog-320-light.png' });
+  assert.match(await page.innerText('dialog'), new RegExp(`x{30}-2-x{30}\\s+Fence\\s+${fence}`));
+});
+
+scene('operations', 'a cooldown is named, and the focus stays in its row', async page => {
+  await button(page, 'payout').click();
+  await button(page, 'Force-unlock…').click();
+  await see(page, 'dialog', /A cooldown of 10 min begins.*shop-3 is next after that/);
+  await confirm(page, 'unlock', 204, () => button(page, 'Force-unlock payout').click());
+  await see(page, '[data-label="Held by"]', /cooldown, \d+ min left/);
+  assert.equal(await page.innerText(':focus'), 'payout');
+});
+
+scene('operations', 'the last of 67 jobs can be paused', async page => {
+  await button(page, 'Show 59 more jobs').click();
+  await button(page, 'job-66').click();
+  await button(page, 'Pause…').click();
+  await see(page, 'dialog', 'neither a DataDir nor a witness, so the pause is lost');
+  await confirm(page, 'pause', 204, () => button(page, 'Pause job-66').click());
+  await button(page, 'Close').click();
+  await see(page, '#jobs .row', /job-66\W*paused/);
+  await see(page, '#events', 'anna paused job job-66');
+  assert.equal(await page.innerText(':focus'), 'job-66');
+});
+
+scene('invented', 'the focus never moves to the button of another key', async page => {
+  await changeOverview(page, json => { json.can_operate = true; });
+  await button(page, 'Force-unlock…').focus();
+  await changeOverview(page, json => {
+    json.can_operate = true;
+    json.findings[0].key = json.waiting[0].key = 'sku-43';
+  });
+  await button(page, 'sku-43').waitFor();
+  assert.equal(await page.locator('button:focus').count(), 0);
+}, fakeTimers);
+
+scene('large', 'in an outage, the jobs are marked as last known', async page => {
+  await changeOverview(page, json => {
+    Object.assign(json, { proven: false, stale: json.at });
+    json.waiting[0].holders[0].since = new Date(new Date(json.at) - 119 * 60_000).toISOString();
+  });
+  await see(page, '#jobs .foot', 'Last known state as of 14:02:11');
+  await see(page, '#keys .row', '1 h 59 min');
+}, fakeTimers);
+
+scene('no-majority', 'search shows the last known keys', async page => {
+  await page.fill('#search', 'inv');
+  await button(page, 'invoices').waitFor();
+  await see(page, '#keys .foot', 'Last known state as of');
 });
 
 scene('no-majority', 'reform needs the right names', async page => {
@@ -402,6 +505,7 @@ scene('no-majority', 'reform needs the right names', async page => {
   await inspect(page, 'no-majority');
   await button(page, 'Reform…').click();
   await see(page, 'dialog', 'You confirm that shop-2 and shop-3 are gone for good. All locks will be lost, except detached ones that the witness or a remaining process knows of.');
+  await see(page, 'dialog', 'Paused jobs start again, unless');
   assert.match(await page.innerText('dialog'), /shop-1 cannot tell a dead process from a broken network/);
   for (const name of ['shop-2', 'shop-3']) {
     assert.equal(await page.locator('form:invalid').count(), 1);

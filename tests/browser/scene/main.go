@@ -49,6 +49,8 @@ func serve(t *testing.T) {
 		s.hostile()
 		s.actions()
 		s.pods()
+		s.private()
+		s.operations()
 		mountInvented(s.mux)
 		mountIncidents(t, s.mux)
 	}
@@ -143,6 +145,49 @@ func (s *scenes) actions() {
 	s.mux.HandleFunc("POST /start", func(http.ResponseWriter, *http.Request) { c.Start(0) })
 }
 
+func login(r *http.Request) (string, error) {
+	if name, password, _ := r.BasicAuth(); name == "anna" && password == "secret" {
+		return name, nil
+	}
+	return "", errors.New("only admins may act")
+}
+
+// private has two dashboards that aren't open. The one at /closed/ has no Operator. The other is
+// behind a TLS proxy that replaces Host, whose URL is the response to /private.
+func (s *scenes) private() {
+	c := distlocktest.New(s.t, 2, func(i int, cfg *distlock.Config) {
+		cfg.OpenDashboard, cfg.SessionTTL = false, 10*time.Second
+		if i == 0 {
+			cfg.Operator = login
+		}
+	})
+	s.hold(c, "customer-4711", 0)
+	s.mux.Handle("/closed/", c.Member(1).Handler())
+	backend := httptest.NewServer(c.Member(0).Handler())
+	s.t.Cleanup(backend.Close)
+	target := &url.URL{Scheme: "http", Host: backend.Listener.Addr().String()}
+	proxy := httptest.NewTLSServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }})
+	s.t.Cleanup(proxy.Close)
+	s.mux.HandleFunc("/private", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, proxy.URL) })
+}
+
+// operations has keys that are hard to type or to tell apart, a cooldown, and more jobs than an
+// overview lists.
+func (s *scenes) operations() {
+	c := s.start("operations", 3)
+	padding := strings.Repeat("x", 30)
+	for _, key := range []string{"SKU-99", `DOMAIN\user`, "bytes\xff", "über\n", padding + "-1-" + padding, padding + "-2-" + padding} {
+		s.hold(c, key, 0)
+	}
+	if _, err := c.Member(1).Lock(s.t.Context(), "payout", distlock.Cooldown(10*time.Minute)); err != nil {
+		s.t.Fatal(err)
+	}
+	s.callers.Go(func() { _, _ = c.Member(2).Lock(s.t.Context(), "payout") })
+	for i := range 67 {
+		s.callers.Go(func() { _ = c.Member(1).RunSingleton(s.t.Context(), fmt.Sprintf("job-%02d", i), untilCancelled) })
+	}
+}
+
 // pods has jobs, zones, long names and a login. Its handler is mounted at one path without a final
 // slash, behind a proxy that replaces Host.
 func (s *scenes) pods() {
@@ -150,12 +195,7 @@ func (s *scenes) pods() {
 	c := distlocktest.New(s.t, 3, func(i int, cfg *distlock.Config) {
 		cfg.Group, cfg.SessionTTL = "checkout", 10*time.Second
 		cfg.Name, cfg.Zone = "checkout-api-7d9f8b6c54-"+[]string{"x2k4q", "m8wzt", "b5rjd"}[i], "eu-west-1"+string(rune('a'+i))
-		cfg.Operator = func(r *http.Request) (string, error) {
-			if name, password, _ := r.BasicAuth(); name == "anna" && password == "secret" {
-				return name, nil
-			}
-			return "", errors.New("only admins may act")
-		}
+		cfg.Operator = login
 	})
 	s.hold(c, "sku-42", 2)
 	s.repeat(c.Member(2), "sku-42")
