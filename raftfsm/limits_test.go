@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -230,7 +231,7 @@ func TestHeldByOmitsWaitersAndDetachedGrants(t *testing.T) {
 	f, index := opened(t, 2)
 	detach := wire.Op{Kind: wire.OpSetTimeLimit, Seq: 3, Options: &wire.RequestOptions{Time: 1000, Revision: 1}}
 	opsIn(t, f, &index, []wire.Op{acquire(1, "a"), acquire(2, "b"), acquire(3, "c"), detach, acquire(4, "a")})
-	if v := f.View(); v.HeldBy(1) != 2 || v.HeldBy(2) != 0 {
-		t.Errorf("%d and %d locks", v.HeldBy(1), v.HeldBy(2))
+	if first, second := slices.Collect(f.View().HeldBy(1)), slices.Collect(f.View().HeldBy(2)); len(first) != 2 || len(second) != 0 {
+		t.Errorf("the sessions hold %q and %q, want two keys and none", first, second)
 	}
 }

@@ -80,7 +80,7 @@ func (m *machine) expire(c Expire) Reply {
 // If the current log entry's cleanup budget (maxCleanup) runs out, the session stays in m.ended and
 // later entries finish the job.
 func (m *machine) endSession(ses *session, how endReason, kind NoticeKind) {
-	m.res.Notices = append(m.res.Notices, Notice{Kind: kind, Member: ses.owner.Name, Locks: m.heldBy(ses.id, MaxCounted)})
+	m.res.Notices = append(m.res.Notices, Notice{Kind: kind, Member: ses.owner.Name, Locks: m.countHeldBy(ses.id)})
 	m.sessions.Delete(ses)
 	m.names.Delete(ses)
 	c := *ses

@@ -2,6 +2,9 @@ package leader
 
 import (
 	"fmt"
+	"iter"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -135,18 +138,39 @@ func (t *Term) expire() {
 		if !ok || s.Renewed != seen {
 			continue
 		}
-		locks := view.HeldBy(id)
+		locks, keys := describeLocks(view.HeldBy(id))
 		t.batch.add(item{cmd: raftfsm.Expire{Session: id, Term: t.Number, Seen: seen}, done: func(r raftfsm.Reply, err error) {
 			if err == nil && r.Code == 0 {
-				t.logExpired(s.Name, locks)
+				t.logExpired(s.Name, locks, keys)
 			}
 		}})
 	}
 }
 
+// maxLoggedKeys bounds the keys in one warning.
+const maxLoggedKeys = 10
+
+// describeLocks counts the given keys, and lists the last few for the log. Those belong to the work
+// that was in progress, whereas a process acquires the keys of its jobs when it starts.
+func describeLocks(keys iter.Seq[string]) (count int, text string) {
+	var last []string
+	for key := range keys {
+		count++
+		last = append(last[max(0, len(last)+1-maxLoggedKeys):], key)
+	}
+	for i, key := range last {
+		last[i] = strconv.Quote(key)
+	}
+	text = strings.Join(last, ", ")
+	if more := count - len(last); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return count, text
+}
+
 // logExpired logs that a process has lost its session. The message says that a majority of the
 // voters is still available, which we know because they just committed the expiry.
-func (t *Term) logExpired(member string, locks int) {
+func (t *Term) logExpired(member string, locks int, keys string) {
 	voters, answering, standbys := t.CountResponsive()
 	text := "session expired: the process was killed, disconnected, or paused for longer than SessionTTL; the voters still have a majority"
 	survivesAnotherFailure := planner.Majority(voters, answering-1)
@@ -158,7 +182,7 @@ func (t *Term) logExpired(member string, locks int) {
 		text += "; if one more fails, no locks can be granted"
 	}
 	text += "; restart the process if it is down; otherwise look for overload or a partition"
-	t.logger.Warn(text, "member", member, "locks", locks, "voters", VotersText(voters, answering))
+	t.logger.Warn(text, "member", member, "locks", locks, "key", keys, "voters", VotersText(voters, answering))
 }
 
 // CountResponsive returns the total number of voters, and how many voters and standbys are

@@ -2,6 +2,8 @@ package dashboard_test
 
 import (
 	"context"
+	"fmt"
+	"regexp"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
 const green = `^● Locks are granted\.\n`
@@ -17,6 +20,27 @@ const green = `^● Locks are granted\.\n`
 func incident(t *testing.T, f func(*testing.T, *distlocktest.Cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		f(t, distlocktest.New(t, 4, func(i int, cfg *distlock.Config) { cfg.NoVote = i == 3 }))
+	})
+}
+
+// A killed process can't log its own keys, so only the leader can say which data to check.
+func TestLeaderLogsTheLatestKeysOfAKilledProcess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log fixture.Log
+		c := distlocktest.New(t, 2, func(i int, cfg *distlock.Config) {
+			cfg.NoVote, cfg.Expect, cfg.Logger = i == 1, 1, log.Logger()
+		})
+		for i := range 12 {
+			if _, err := c.Member(1).Lock(t.Context(), fmt.Sprint("order\n", i)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Kill(1)
+		time.Sleep(15 * time.Second)
+		want := regexp.MustCompile(`session expired.* locks=12 key="\\"order\\\\n2\\", .*order\\\\n11\\" and 2 more"`)
+		if !want.MatchString(log.String()) {
+			t.Errorf("got the log\n%s\nwant a match for %s", &log, want)
+		}
 	})
 }
 
