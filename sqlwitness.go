@@ -63,7 +63,9 @@ import (
 // GLOBAL STATUS on MariaDB 11.5 and later). Add that statement to your promotion script.
 //
 // Run mysqldump and mariadb-dump with --single-transaction. Otherwise they lock the witness's
-// table, and a dump of over 8 seconds costs all locks.
+// table, and a dump of over 8 seconds costs all locks. If MySQL uses GTIDs, also pass
+// --set-gtid-purged=OFF, or mysqldump takes a global read lock, which blocks all writes until
+// running queries have finished.
 //
 // # Proxies and multiple hosts
 //

@@ -1,8 +1,11 @@
 // Package migrations runs schema migrations in one process at a time. The first process applies
 // them; the others wait for it and then find nothing left to do.
 //
-// Migrate after distlock.Join. Joining can involve waiting for a takeover, so if your service must
-// answer health checks in the meantime, use distlock.Start and serve them while you migrate.
+// Migrate after distlock.Join, and before you accept requests. Joining can involve waiting for a
+// takeover, so if your service must answer probes in the meantime, use distlock.Start and serve
+// Cluster.Handler while you migrate. Its probes know nothing of the migration, so they pass while
+// it runs. Keep traffic away with a readiness check of your own, such as a probe of your public
+// port that you only open afterwards.
 //
 // Fencing tokens can't protect a schema, so keep your migration tool's own lock if it has one.
 package migrations
