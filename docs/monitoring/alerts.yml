@@ -46,7 +46,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'The lock dashboard for {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is red: lock calls are failing.'
+          summary: 'The lock dashboard for {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is red: locks are unavailable or unsafe.'
           description: Open the lock dashboard to see the cause and what to do.
 
       - alert: DistlockDashboardNotGreen
@@ -58,10 +58,12 @@ groups:
           summary: 'The lock dashboard for {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is amber: callers were affected, or usage is near a limit.'
           description: Open the lock dashboard to see the cause and what to do.
 
+      # A service of one or two replicas is exempt if it has a witness and sets Expect to 1.
       - alert: DistlockNoSpareVoter
         expr: >-
           distlock_cluster_voters_answering <= floor(distlock_cluster_voters / 2) + 1 and distlock_cluster_voters > 1
           and present_over_time(distlock_cluster_voters[90s])
+          unless distlock_cluster_voters_answering >= distlock_cluster_voters_expected
         for: 5m
         labels:
           severity: warning
@@ -167,7 +169,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} lost quorum and all locks, and a new cluster took over.'
+          summary: '{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} lost quorum and all ordinary locks, and a new cluster took over.'
           description: Find out why most voters failed at the same time. Set Config.Zone, and run processes on more machines.
 
       # max drops the label member, so that a change of leader does not restart the time of an alert.
@@ -188,7 +190,7 @@ groups:
           severity: warning
         annotations:
           summary: 'The job {{ $labels.key }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is missing ticks.'
-          description: A run is taking too long, the cluster had no leader, or no process calls RunCron. If the job was removed, pause it.
+          description: A run is taking too long, the cluster had no leader, or no process calls RunCron. The next run that skips no tick clears this alert, so you can trigger one. If the job was removed, pause it.
 
       - alert: DistlockJobNeverDue
         expr: max by (namespace, group, key) (distlock_cluster_job_never_due) == 1 unless on (namespace, group, key) distlock_cluster_job_paused == 1
@@ -213,7 +215,7 @@ groups:
         expr: distlock_cluster_alone == 1
         for: 1m
         labels:
-          severity: warning
+          severity: critical
         annotations:
           summary: '{{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} has no peers and is running alone. Another such process can hold the same lock.'
           description: Set Peers, Discover or Witness, and check that DISTLOCK_PEERS is not empty. For a single process, bind to 127.0.0.1 and set Expect to 1.

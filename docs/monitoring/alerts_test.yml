@@ -69,6 +69,21 @@ tests:
               description: Start the missing voter, or add a process that can vote.
       - {eval_time: 6m, alertname: DistlockNoSpareVoter, exp_alerts: []}
 
+  - name: Two voters cause an alert, unless the service has declared that it is small.
+    interval: 1m
+    input_series:
+      - {series: 'distlock_cluster_voters{group="degraded", member="a"}', values: 2x6}
+      - {series: 'distlock_cluster_voters_answering{group="degraded", member="a"}', values: 2x6}
+      - {series: 'distlock_cluster_voters_expected{group="degraded", member="a"}', values: 3x6}
+      - {series: 'distlock_cluster_voters{group="small", member="a"}', values: 2x6}
+      - {series: 'distlock_cluster_voters_answering{group="small", member="a"}', values: 2x6}
+      - {series: 'distlock_cluster_voters_expected{group="small", member="a"}', values: 1x6}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="DistlockNoSpareVoter", group="degraded"}', value: 1}
+
   - name: 80% of MaxState cause an alert. A cluster without a limit causes none.
     interval: 15s
     input_series:
@@ -281,14 +296,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: shop}
             exp_annotations:
-              summary: shop lost quorum and all locks, and a new cluster took over.
+              summary: shop lost quorum and all ordinary locks, and a new cluster took over.
               description: Find out why most voters failed at the same time. Set Config.Zone, and run processes on more machines.
       - eval_time: 10m
         alertname: DistlockTakeover
         exp_alerts:
           - exp_labels: {severity: warning, group: shop}
             exp_annotations:
-              summary: shop lost quorum and all locks, and a new cluster took over.
+              summary: shop lost quorum and all ordinary locks, and a new cluster took over.
               description: Find out why most voters failed at the same time. Set Config.Zone, and run processes on more machines.
       - {eval_time: 11m, alertname: DistlockTakeover, exp_alerts: []}
 
@@ -340,7 +355,7 @@ tests:
           - exp_labels: {severity: warning, group: shop, key: report}
             exp_annotations:
               summary: The job report in shop is missing ticks.
-              description: A run is taking too long, the cluster had no leader, or no process calls RunCron. If the job was removed, pause it.
+              description: A run is taking too long, the cluster had no leader, or no process calls RunCron. The next run that skips no tick clears this alert, so you can trigger one. If the job was removed, pause it.
 
   # shop-1 leads until all pods stop. shop-2 leads the next cluster, which has restored the jobs.
   - name: A failed and a missed tick cause alerts again after a restart of all pods.
@@ -623,7 +638,7 @@ tests:
       - eval_time: 1m
         alertname: DistlockRunsAlone
         exp_alerts:
-          - exp_labels: {severity: warning, group: shop, member: shop-1}
+          - exp_labels: {severity: critical, group: shop, member: shop-1}
             exp_annotations:
               summary: shop-1 in shop has no peers and is running alone. Another such process can hold the same lock.
               description: Set Peers, Discover or Witness, and check that DISTLOCK_PEERS is not empty. For a single process, bind to 127.0.0.1 and set Expect to 1.

@@ -46,7 +46,7 @@ func (mg *Manager) terminateForDataDirs(ctx context.Context, term *leader.Term, 
 		return nil
 	}
 	mg.cfg.Logger.Warn("this cluster ends: only processes with a DataDir can replace its lost voter; " +
-		"they bootstrap the next cluster, and all locks are lost; no action is needed if a rolling update is adding DataDir")
+		"they bootstrap the next cluster, and all ordinary locks are lost; no action is needed if a rolling update is adding DataDir")
 	_, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number})
 	return err
 }

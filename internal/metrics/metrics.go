@@ -78,6 +78,7 @@ type Cluster struct {
 	Keys, Holders, Waiters, Sessions int
 	Grants, Releases, Expirations    uint64
 	Voters, VotersResponding         int
+	VotersExpected                   int
 	StateBytes, MaxStateBytes        int64
 	Alone                            bool
 	Verdict                          int
@@ -145,6 +146,7 @@ func (p *Process) List() []Metric {
 		l.counter("cluster_expirations_total", "Locks that timed out or lost their session. "+total, c.Expirations)
 		l.gauge("cluster_voters", "Voters.", c.Voters)
 		l.gauge("cluster_voters_answering", "Voters responding to the leader.", c.VotersResponding)
+		l.gauge("cluster_voters_expected", "Config.Voters, or 1 if Expect is set to 1 and a witness is in use.", c.VotersExpected)
 		l.flag("cluster_alone", "1 if the cluster is a single process without peers (the no-peers finding).", c.Alone)
 		l.gauge("cluster_verdict", "Dashboard status: 0 is green, 1 is amber, 2 is red.", c.Verdict)
 		l.raftHistogram("cluster_commit_seconds", "Time from a Raft proposal to its result.", &c.Commits)

@@ -47,7 +47,7 @@ func (n *Node) clusterMetrics(term *leader.Term) *metrics.Cluster {
 		StateBytes: memory.Used, MaxStateBytes: memory.Limit,
 		Keys: c.Keys, Holders: c.Holders, Waiters: c.Waiters, Sessions: c.Sessions,
 		Grants: c.Grants, Releases: c.Releases, Expirations: c.Expirations,
-		Voters: voters, VotersResponding: answering, Commits: n.commits.Histogram(),
+		Voters: voters, VotersResponding: answering, VotersExpected: n.Dashboard.ExpectedVoters(term), Commits: n.commits.Histogram(),
 		Alone: n.Dashboard.RunsAlone(), Verdict: n.Dashboard.Severity(term), Jobs: jobs.Metrics(view, n.Config.Hooks.WallClock()),
 	}
 }

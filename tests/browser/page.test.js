@@ -134,7 +134,7 @@ for (const [name, verdict, selector, text] of [
   ['growing-queue', /▲.*one key is stuck/, '#findings', /grown to 600/],
   ['throttle', /●\s*Locks are granted\./, '#findings', /in a queue, especially for partner/],
   ['paused-leader', /▲.*one more voter failure would lose quorum/, '#member-list tr:has-text("failed")', /7950$/],
-  ['replaced', /▲.*locks were lost/, '#event-list', /all locks were lost/],
+  ['replaced', /▲.*locks were lost/, '#event-list', /all ordinary locks were lost/],
   ['election', /Locks are granted\./, '#calls tbody', /controller possible election/],
   ['election', /Locks are granted\./, '#findings', /calls timed out.*looks like a leader election.*hangs/],
 ]) {

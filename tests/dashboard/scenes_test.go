@@ -35,8 +35,8 @@ var scenes = []scene{
 	{"calls outlast an election", (*stage).election, verdict.Green, "", []string{"!CPU"}},
 
 	{"a process with locks dies", death(2), verdict.Amber, "lost", []string{"2 locks released"}},
-	{"a takeover by a survivor", takeover(0, 1), verdict.Amber, "lost", []string{"all locks were lost", "!CPU"}},
-	{"a takeover by new processes", takeover(0, 1, 2), verdict.Amber, "lost", []string{"all locks were lost", "!CPU"}},
+	{"a takeover by a survivor", takeover(0, 1), verdict.Amber, "lost", []string{"all ordinary locks were lost", "!CPU"}},
+	{"a takeover by new processes", takeover(0, 1, 2), verdict.Amber, "lost", []string{"all ordinary locks were lost", "!CPU"}},
 	{"calls outlast an outage of the witness", (*stage).witnessOutage, verdict.Amber, "witness-outage", []string{"!CPU"}},
 	{"a queue grows behind one holder", (*stage).growingQueue, verdict.Amber, "stuck", []string{`sku-1: held by m0 for 1 min\. The queue has grown to 35`}},
 	{"locks have leaked", (*stage).leaks, verdict.Amber, "forgotten", []string{`5 locks are forgotten`, `sku-0.* m0.*scenes_test.go:\d+`}},

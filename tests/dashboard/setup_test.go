@@ -12,8 +12,10 @@ import (
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/internal/harness/verdict"
 	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
 func TestMistypedSettingsAreFindings(t *testing.T) {
@@ -58,7 +60,7 @@ func TestProcessThatRunsAloneSaysSo(t *testing.T) {
 				defer m.Close()
 				time.Sleep(10 * time.Second)
 				if alone {
-					wantAnswer(t, m, "", "▲ Locks are granted, but this process .*running alone", c.help, "set Expect to 1", "!If one fails")
+					wantAnswer(t, m, "", "■ Locks are granted, but this process .*running alone", c.help, "set Expect to 1", "!If one fails")
 					wantAnswer(t, m, "metrics", `(?m)^distlock_cluster_alone\{.*\} 1$`)
 				} else {
 					wantAnswer(t, m, "", `● Locks are granted\.`)
@@ -68,6 +70,43 @@ func TestProcessThatRunsAloneSaysSo(t *testing.T) {
 					t.Errorf("the log is:\n%s", &log)
 				}
 			})
+		})
+	}
+}
+
+// A rollout adds a third voter for a moment, and leaves former voters behind.
+func TestSmallServiceIsGreenIfItSaysSo(t *testing.T) {
+	for _, c := range []struct {
+		replicas, expect int
+		colour           verdict.Colour
+		expectedVoters   int
+	}{{1, 1, verdict.Green, 1}, {2, 1, verdict.Green, 1}, {2, 0, verdict.Amber, 3}} {
+		virtualtime.Test(t, func(t *testing.T) {
+			net, witness := simnet.New(1), distlocktest.NewWitness()
+			var running []*distlock.Cluster
+			for i := range 2 * c.replicas {
+				ip := fmt.Sprint("10.0.0.", i+1)
+				m, _ := startAt(t, net, ip, distlock.Config{Name: ip, Expect: c.expect, Witness: witness})
+				if err := m.WaitReady(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(5 * time.Second)
+				if running = append(running, m); len(running) > c.replicas {
+					if err := running[0].Leave(t.Context()); err != nil {
+						t.Fatal(err)
+					}
+					running = running[1:]
+				}
+			}
+			time.Sleep(2 * time.Minute)
+			for _, m := range running {
+				if got := verdict.Of(m); got.Colour != c.colour {
+					t.Errorf("%d replicas with Expect %d: got %v, want %s", c.replicas, c.expect, got, c.colour)
+				}
+				if status := m.Status(); status.Leader == status.Name {
+					wantAnswer(t, m, "metrics", fmt.Sprintf(`(?m)^distlock_cluster_voters_expected\{.*\} %d$`, c.expectedVoters))
+				}
+			}
 		})
 	}
 }

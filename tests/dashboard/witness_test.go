@@ -235,7 +235,7 @@ func TestAnotherServiceInTheRecordIsNamed(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		wantAnswer(t, updated, "", "^▲ Locks are granted, but another service is using the witness", `is running without it\. The record names billing \(`,
+		wantAnswer(t, updated, "", "^■ Locks are granted, but another service is using the witness", `is running without it\. The record names billing \(`,
 			"its own Group", "Witness not in use")
 
 		cfg = c.Config("foreign")

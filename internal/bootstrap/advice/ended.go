@@ -5,7 +5,7 @@ import "github.com/godistlock/distlock/internal/bootstrap/protocol"
 // LogGivenUp returns the warning for a process that abandons the cluster stored in its DataDir.
 func LogGivenUp(ev protocol.ClusterEnded) string {
 	if ev.Expect > 0 {
-		return "cluster reformed: all locks in this DataDir are lost, and a new cluster is bootstrapping; " +
+		return "cluster reformed: all ordinary locks in this DataDir are lost, and a new cluster is bootstrapping; " +
 			"start the missing voters only with empty directories, or they may resume the old cluster"
 	}
 	return "the cluster of this DataDir has ended; this process will join another one automatically, but check any work that lost its lock"

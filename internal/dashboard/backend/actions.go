@@ -121,7 +121,7 @@ func (b *Backend) reformFor(operator string, gone []string) error {
 			"operator", operator, "missing", strings.Join(gone, ", "), "error", err)
 		return reformError{err}
 	}
-	b.cfg.Logger.Warn("cluster reformed: an operator has confirmed that the missing processes have stopped, and all locks are lost; "+
+	b.cfg.Logger.Warn("cluster reformed: an operator has confirmed that the missing processes have stopped, and all ordinary locks are lost; "+
 		"if they have a DataDir, start them only with an empty one, or they may resume the old cluster",
 		"operator", operator, "missing", strings.Join(gone, ", "))
 	return nil
@@ -146,6 +146,6 @@ func (b *Backend) Reform(ctx context.Context, gone []string) error {
 
 // RecordReform adds an event stating that the named process reformed the cluster.
 func (b *Backend) RecordReform(by string) {
-	b.history.addReform(diagnose.Note{At: b.cfg.Hooks.WallClock(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks were lost", Member: by})
+	b.history.addReform(diagnose.Note{At: b.cfg.Hooks.WallClock(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all ordinary locks were lost", Member: by})
 	b.served.invalidate() // the cached overview still offers the reform
 }

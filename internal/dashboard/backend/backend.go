@@ -80,6 +80,7 @@ type Backend struct {
 	meta          func() gossip.Meta
 	rejectedPeers func() []mux.RejectedPeer
 
+	started time.Time
 	history history
 	ledger  ledger
 	// ownActions holds the actions that this process served, and reportedActions those that it
@@ -123,7 +124,7 @@ type Backend struct {
 // New returns a Backend that stops when ctx is done. The caller must start Run and WatchDials.
 func New(ctx context.Context, host Host, cfg Config, from Sources) *Backend {
 	return &Backend{
-		ctx: ctx, cfg: cfg, host: host,
+		ctx: ctx, cfg: cfg, host: host, started: time.Now(),
 		peers: from.Peers, membership: from.Membership, bootstrap: bootstrapParts{from.Bootstrap}, meta: from.Meta, rejectedPeers: from.RejectedPeers,
 		absences: absences{early: make(map[wire.UUID]time.Time)},
 		served:   newCache[diagnose.Overview](cacheFor), built: newCache[[]byte](cacheFor), servers: newCache[[]serverFacts](serverFactsFor),

@@ -83,6 +83,7 @@ func (b *Backend) termFacts(term *leader.Term, committed uint64, members []membe
 	b.addRejected(&v)
 	followers = b.addServers(&v, term, committed, members)
 	addMembers(&v, members)
+	v.MeantFew = b.isMeantFew()
 	if v.Voters.All < v.WantedVoters {
 		v.Candidate = b.membership.NextVoter(term)
 		v.FormerVoters = withoutRunning(b.history.formerVoters(), members)

@@ -59,7 +59,7 @@ type history struct {
 	// newer events from evicting them while the dashboard still reports the lost locks.
 	expired     ring[diagnose.Note]
 	opened      time.Time // when the cluster formed
-	replaced    time.Time // when a new cluster last took over, losing all locks
+	replaced    time.Time // when a new cluster last took over, losing all ordinary locks
 	reformed    time.Time // when this process last took part in a reform
 	voters      map[wire.UUID]bool
 	votersSince time.Time // when the number of voters last changed
@@ -143,14 +143,14 @@ func (r *history) openedAt() time.Time {
 	return r.opened
 }
 
-// markReplacement records that the given cluster replaced an earlier one, whose locks were all
-// lost. It is idempotent.
+// markReplacement records that the given cluster replaced an earlier one, whose ordinary locks were
+// all lost. It is idempotent.
 func (r *history) markReplacement(cluster wire.UUID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if cluster == r.cluster && r.opened.After(r.replaced) {
 		r.replaced = r.opened
-		r.events.add(diagnose.Note{At: r.opened, Level: diagnose.Warn, Text: "a new cluster took over; all locks were lost"}, maxEvents)
+		r.events.add(diagnose.Note{At: r.opened, Level: diagnose.Warn, Text: "a new cluster took over; all ordinary locks were lost"}, maxEvents)
 	}
 }
 

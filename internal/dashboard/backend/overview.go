@@ -102,6 +102,7 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	v.Group = b.cfg.Group
 	v.Stopped = b.ctx.Err() != nil
 	v.NoSession = !b.host.HasSession()
+	v.Started = b.onWall(b.started)
 	if err := b.host.Failure(); err != nil {
 		v.Failure = err.Error()
 	}

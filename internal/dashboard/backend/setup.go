@@ -85,6 +85,19 @@ func (r *recorder) countMayVote() (n int) {
 // dashboard shows as the "no-peers" finding. It does not block.
 func (b *Backend) RunsAlone() bool { return b.setup.Load().RunsAlone() }
 
+// isMeantFew reports whether the service has declared that it may have only one or two replicas, by
+// setting Expect to 1 although its witness makes that the default. The cluster can't work this out
+// by itself, because a third replica that never came back looks the same.
+func (b *Backend) isMeantFew() bool { return b.cfg.Setup.MeantAlone && b.bootstrap.witness().InUse }
+
+// ExpectedVoters returns the number of voters below which the cluster led by term lacks one.
+func (b *Backend) ExpectedVoters(term *leader.Term) int {
+	if b.isMeantFew() {
+		return 1
+	}
+	return term.View().Voters()
+}
+
 // addMistakes records the settings of one process that are probably mistyped.
 func addMistakes(v *diagnose.Facts, member string, texts []string) {
 	for _, text := range texts {

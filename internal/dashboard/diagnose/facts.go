@@ -18,6 +18,7 @@ type Facts struct {
 	ShutOut    bool      `json:"-"` // running peers reject the serving process's connections
 	NoVoters   bool      `json:"-"` // the serving process has a cluster, but does not know its voters
 	NoSession  bool      `json:"-"` // the serving process has had no session in its cluster yet
+	Started    time.Time `json:"-"` // when the serving process started
 	LeaderLost time.Time `json:"-"` // when the serving process lost its leader; zero if it has one
 	LocksEnd   time.Time `json:"-"` // when held locks expire if no leader returns
 	Reformed   time.Time `json:"-"` // when the serving process last took part in a reform
@@ -101,6 +102,8 @@ type Facts struct {
 	FormerVoters []string `json:"FormerVoters,omitempty"`
 	// MeantAlone is set if the leader is the only process and was configured with Expect 1.
 	MeantAlone bool `json:"MeantAlone,omitempty"`
+	// MeantFew is set if the service has declared that it may have only one or two replicas.
+	MeantFew bool `json:"MeantFew,omitempty"`
 }
 
 // Disk describes the disk of a voter or standby.

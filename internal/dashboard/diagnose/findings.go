@@ -28,8 +28,8 @@ const (
 	slowWrite = 100 * time.Millisecond
 	// fullPercent is the percentage of a limit at which we warn that the cluster is near it.
 	fullPercent = 80
-	// formingFor is how long a new cluster may take to form after a reform. It covers the wait for
-	// unresponsive addresses, and an election.
+	// formingFor is how long a new cluster may take to form. It covers the wait for unresponsive
+	// addresses, and an election.
 	formingFor = 10 * time.Second
 	// fewVotersAfter is how long a shortage of voters is treated as temporary. It is longer than it
 	// takes to replace a voter.
@@ -189,6 +189,16 @@ func (v *Facts) unproven() {
 	}
 }
 
+// startLevel returns the level of a wait that is part of every start, and began at since. Such a
+// wait takes one SessionTTL, so it turns red once it has lasted that long and a cluster could have
+// formed too.
+func (v *Facts) startLevel(since time.Time) Level {
+	if v.At.Sub(since) > seconds(v.SessionTTL)+formingFor {
+		return Bad
+	}
+	return Warn
+}
+
 func (v *Facts) gracePeriod() {
 	if !v.Grace {
 		return
@@ -198,7 +208,7 @@ func (v *Facts) gracePeriod() {
 		kind = "The cluster is resuming: "
 	}
 	verdict := kind + "no locks are granted yet."
-	f := Finding{ID: "grace-period", Level: Warn, Since: v.Leader.Since, Text: verdict + " The leader is checking the listed addresses for another cluster."}
+	f := Finding{ID: "grace-period", Level: v.startLevel(v.Leader.Since), Since: v.Leader.Since, Text: verdict + " The leader is checking the listed addresses for another cluster."}
 	switch {
 	case v.RollCallBlocker != "":
 		f.Level = Bad
@@ -216,7 +226,8 @@ func (v *Facts) gracePeriod() {
 // a session for a while, even though the cluster has a leader.
 func (v *Facts) noSession() {
 	if v.NoSession && v.Proven && !v.Grace {
-		v.add(Warn, v.From+" cannot acquire locks yet.", Finding{
+		since := slices.MaxFunc([]time.Time{v.Started, v.Leader.Since}, time.Time.Compare)
+		v.add(v.startLevel(since), v.From+" cannot acquire locks yet.", Finding{
 			ID: "no-session", Text: v.From + " has no session yet.",
 			Help: "After a crash or reboot, wait one SessionTTL for the previous session with this name to expire. " +
 				"If it takes longer, readyz gives the reason.",
@@ -272,8 +283,8 @@ func (v *Facts) replaced() {
 	if len(v.SawLostWrite) > 0 {
 		help = "The write that the witness lost may have caused this. Check any work that was running."
 	}
-	v.warn("all earlier locks were lost", Finding{
-		ID: "lost", Since: v.Replaced, Text: "A new cluster took over at " + v.clock(v.Replaced) + ", so all locks were lost.",
+	v.warn("earlier locks were lost", Finding{
+		ID: "lost", Since: v.Replaced, Text: "A new cluster took over at " + v.clock(v.Replaced) + ", so all ordinary locks were lost.",
 		Help: help + " This finding clears after ten minutes.",
 	})
 }
@@ -355,17 +366,10 @@ func (v *Facts) full() {
 	}
 }
 
-func (v *Facts) setup() {
-	for _, f := range v.Setup.Risks() {
-		if short, isNearLimit := riskHeadlines[f.ID]; isNearLimit {
-			v.warn(short, f)
-		} else {
-			v.inform(f)
-		}
-	}
-}
-
 func (v *Facts) fewVoters() {
+	if v.MeantFew {
+		return
+	}
 	n := v.Voters.All
 	lasts := v.At.Sub(v.VotersSince) >= fewVotersAfter
 	f := Finding{ID: "voters", Since: v.VotersSince, Text: fmt.Sprintf("The cluster has %d of %d voters.", n, v.WantedVoters)}
@@ -393,6 +397,9 @@ func (v *Facts) fewVoters() {
 	case v.MeantAlone && !expectsOthers:
 	case (isDeployed || hasLostVoter) && n < 3 && !growsSoon:
 		f.Text += " If one fails, " + outage(v.takesOver())
+		if v.Witness.InUse {
+			f.Help += " If the service has only one or two replicas on purpose, set Expect to 1."
+		}
 		if v.takesOver() {
 			v.warn("a single failure would lose them all", f)
 		} else {

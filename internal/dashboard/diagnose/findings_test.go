@@ -33,7 +33,7 @@ func TestFindings(t *testing.T) {
 		v.Witness = Witness{InUse: true, Timeout: 20, LastSuccess: ago(3), LeaseLeft: left, Error: err}
 	}
 	const (
-		takeover = "all locks are lost, and a new cluster takes over automatically."
+		takeover = "all ordinary locks are lost, and a new cluster takes over automatically."
 		lacks    = " | Set Config.Witness in all processes."
 		spread   = " | Spread the processes that can vote across more machines, and give processes on the same machine the same Zone. The leader will then rebalance the voters."
 		together = "warn Locks are granted, but most voters share a machine.\none-machine warn The voters a and b share a machine. If it fails, "
@@ -51,7 +51,7 @@ func TestFindings(t *testing.T) {
 		noSpareVoter = but + "one more voter failure would lose quorum.\none-left warn 2 of 3 voters are responding. If one more fails, no locks can be granted. | "
 		gone         = " | They may only be disconnected from shop-1, so check their dashboards first." + risk
 		nextStep     = " | Start them."
-		split        = but + "the cluster could split.\n"
+		split        = "bad Locks are granted, but the cluster could split.\n"
 		list         = " | On all processes, make Peers or Discover list every process that can vote, or set NoVote on the unlisted ones."
 		fragile      = but + "the cluster cannot tolerate a failure.\nvoters warn The cluster has "
 	)
@@ -124,9 +124,9 @@ func TestFindings(t *testing.T) {
 			"If it takes longer, readyz gives the reason."},
 		"a sound setup": {func(v *Facts) { v.Setup = &Setup{Voters: 5, Together: []string{"a", "b"}} }, ok},
 		"two of five voters are unlisted": {func(v *Facts) { v.Setup = &Setup{Voters: 5, Unlisted: []string{"a", "b"}} },
-			split + "unlisted warn Voters are not listed: a and b. The cluster could split in a partition." + list},
+			split + "unlisted bad Voters are not listed: a and b. The cluster could split in a partition." + list},
 		"most voters are unlisted": {func(v *Facts) { v.Setup = &Setup{Voters: 3, Unlisted: []string{"a", "b"}} },
-			split + "unlisted warn Most voters are not listed: a and b. The cluster could split as soon as new processes fail to find it." + list},
+			split + "unlisted bad Most voters are not listed: a and b. The cluster could split as soon as new processes fail to find it." + list},
 		"two voters": {func(v *Facts) {
 			v.Voters = Voters{All: 2, Answering: 2, Needed: 2}
 			v.VotersSince = now
@@ -231,7 +231,13 @@ func TestFindings(t *testing.T) {
 			witness(v, 15, "")
 			v.Voters, v.Setup = Voters{All: 1, Answering: 1, Needed: 1}, &Setup{Witness: true}
 		},
-			but + "a single failure would lose them all.\nvoters warn The cluster has 1 of 3 voters. If one fails, " + takeover + " | Start another process that can vote."},
+			but + "a single failure would lose them all.\nvoters warn The cluster has 1 of 3 voters. If one fails, " + takeover + " | Start another process that can vote. " +
+				"If the service has only one or two replicas on purpose, set Expect to 1."},
+		"two replicas on purpose, after a rollout": {func(v *Facts) {
+			witness(v, 15, "")
+			v.Voters, v.Setup, v.MeantFew = Voters{All: 2, Answering: 2, Needed: 2}, &Setup{Witness: true}, true
+			v.FormerVoters = []string{"shop-0"}
+		}, ok},
 		"one left and a witness": {func(v *Facts) { witness(v, 15, ""); v.Voters.Answering = 2 },
 			strings.Replace(noSpareVoter, "no locks can be granted.", takeover, 1) + "The leader is new and has not heard from all voters yet."},
 		"one machine and a witness": {func(v *Facts) { v.Setup = &Setup{Witness: true, Voters: 3, Together: []string{"a", "b"}} }, together + takeover + spread},
@@ -274,6 +280,7 @@ func TestFindings(t *testing.T) {
 		"old":                     {func(v *Facts) { v.Old = []string{"shop-5"} }, ok + "\nold info shop-5 is running an older version. | Update it."},
 	} {
 		v := Facts{Overview: Overview{At: now, From: "shop-1", Proven: true, Voters: Voters{All: 3, Answering: 3, Needed: 2}}, WantedVoters: 3, Durable: true}
+		v.SessionTTL, v.Leader.Since = 10, now
 		c.change(&v)
 		o := Diagnose(v)
 		got := string(o.Verdict.Level) + " " + o.Verdict.Text
@@ -282,6 +289,34 @@ func TestFindings(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("%s: got\n%s\nwant\n%s", name, got, c.want)
+		}
+	}
+}
+
+// Teams page on red only, so it must cover every lasting outage and every risk of two holders.
+func TestRedMeansUnavailableOrUnsafe(t *testing.T) {
+	now := time.Date(2026, 12, 17, 14, 2, 11, 0, time.UTC)
+	normalStart, slowStart := now.Add(-12*time.Second), now.Add(-21*time.Second)
+	for name, c := range map[string]struct {
+		change func(*Facts)
+		want   Level
+	}{
+		"a normal grace period":         {func(v *Facts) { v.Grace, v.Leader.Since = true, normalStart }, Warn},
+		"a long grace period":           {func(v *Facts) { v.Grace, v.Leader.Since = true, slowStart }, Bad},
+		"a new process has no session":  {func(v *Facts) { v.NoSession, v.Started = true, normalStart }, Warn},
+		"no session under a new leader": {func(v *Facts) { v.NoSession, v.Leader.Since = true, normalStart }, Warn},
+		"no session for long":           {func(v *Facts) { v.NoSession, v.Started = true, slowStart }, Bad},
+		"a lost witness write":          {func(v *Facts) { v.SawLostWrite = []string{"a"} }, Bad},
+		"a failover can lose writes":    {func(v *Facts) { v.Witness.Risk = "raise the timeout" }, Bad},
+		"another cluster's record":      {func(v *Facts) { v.Witness.OtherCluster = []string{"a"} }, Bad},
+		"an unlisted voter":             {func(v *Facts) { v.Setup = &Setup{Voters: 3, Unlisted: []string{"a"}} }, Bad},
+		"Expect is too low":             {func(v *Facts) { v.Setup = &Setup{Voters: 3, FoundsAlone: true} }, Bad},
+		"alone by mistake":              {func(v *Facts) { v.Setup = &Setup{NoPeers: true, Loopback: true} }, Bad},
+	} {
+		v := Facts{Overview: Overview{At: now, Proven: true, SessionTTL: 10, Voters: Voters{All: 3, Answering: 3, Needed: 2}}, WantedVoters: 3}
+		c.change(&v)
+		if got := Diagnose(v).Verdict; got.Level != c.want {
+			t.Errorf("%s: got the verdict %+v, want the level %s", name, got, c.want)
 		}
 	}
 }

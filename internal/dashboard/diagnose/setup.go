@@ -25,12 +25,19 @@ type Setup struct {
 	Loopback bool `json:"Loopback"`
 }
 
-// riskHeadlines maps a finding ID to the text that completes the headline "Locks are granted, but
-// …". It only covers the risks that leave the cluster one failure away from an outage or split
-// brain.
-var riskHeadlines = map[string]string{
-	"unlisted": "the cluster could split", "expect": "the cluster could split", "no-peers": "this process has no peers and is running alone",
-	"one-machine": "most voters share a machine",
+func (v *Facts) setup() {
+	for _, f := range v.Setup.Risks() {
+		switch f.ID {
+		case "unlisted", "expect":
+			v.unsafe("the cluster could split", f)
+		case "no-peers":
+			v.unsafe("this process has no peers and is running alone", f)
+		case "one-machine":
+			v.warn("most voters share a machine", f)
+		default:
+			v.inform(f)
+		}
+	}
 }
 
 // RunsAlone reports whether the cluster is a single process with no way to find others. A witness

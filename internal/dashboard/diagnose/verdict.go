@@ -5,7 +5,8 @@ import "slices"
 // Operators stop reading a dashboard after a few false alarms, so a finding's color depends on its
 // effect on callers, not on guesses about what the program intends:
 //
-//   - Red (alarm): calls are failing now, or two clusters are running.
+//   - Red (alarm, unsafe): calls are failing now, grants have stopped for longer than a normal
+//     start takes, or a key is at risk of having two holders. Someone should be paged.
 //   - Amber (warn): callers were harmed recently, a growing queue isn't being served, or a known
 //     limit is near, such as the last spare voter, memory or a certificate's expiry.
 //   - Everything else is informational (inform), and leaves the verdict green. Waiting for a key,
@@ -41,7 +42,8 @@ func Diagnose(v Facts) Overview {
 	v.markStuck()
 	for _, check := range []func(){ // the most urgent first
 		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.noSession, v.memoryFull, v.witness,
-		v.descriptors, v.callers, v.stuck, v.undialable, v.noSpareVoter, v.memoryNearlyFull, v.full,
+		v.descriptors, v.callers, v.witnessLostWrite, v.witnessRisk,
+		v.stuck, v.undialable, v.noSpareVoter, v.memoryNearlyFull, v.full,
 		v.certificates, v.jobs, v.longHolders, v.cooldowns, v.disk, v.rejectedPeers, v.witnessLacks, v.setup,
 		v.detachedWait, v.omittedJobs, v.fewVoters, v.mistyped, v.old, v.lostPauses,
 		v.witnessOutage, v.replaced, v.lost, // last, so past events don't hide current problems
@@ -57,7 +59,12 @@ func (v *Facts) alarm(headline string, f Finding) { v.add(Bad, headline, f) }
 
 // warn adds an amber finding about a cluster that is still granting locks. The string argument
 // completes the headline "Locks are granted, but …".
-func (v *Facts) warn(short string, f Finding) { v.add(Warn, "Locks are granted, but "+short+".", f) }
+func (v *Facts) warn(short string, f Finding) { v.add(Warn, grantedBut(short), f) }
+
+// unsafe is like warn, but adds a red finding, because a key is at risk of having two holders.
+func (v *Facts) unsafe(short string, f Finding) { v.add(Bad, grantedBut(short), f) }
+
+func grantedBut(short string) string { return "Locks are granted, but " + short + "." }
 
 // inform adds a finding that does not change the verdict.
 func (v *Facts) inform(f Finding) { v.add(Info, "", f) }

@@ -53,7 +53,7 @@ func (v *Facts) takesOver() bool { return v.Witness.InUse && !v.Durable }
 // outage describes the consequences of losing the quorum.
 func outage(takesOver bool) string {
 	if takesOver {
-		return "all locks are lost, and a new cluster takes over automatically."
+		return "all ordinary locks are lost, and a new cluster takes over automatically."
 	}
 	return "no locks can be granted."
 }
@@ -71,14 +71,12 @@ func (v *Facts) reformRisk() string {
 	return risk
 }
 
-// witness adds the findings about a configured witness.
+// witness adds the findings about a witness that keeps processes from locking, or soon will.
 func (v *Facts) witness() {
 	v.witnessFails()
-	v.witnessLostWrite()
 	v.takeover()
 	v.witnessShared()
 	v.unverified()
-	v.witnessRisk()
 }
 
 // lacksLeaderFor reports whether the serving process has been without a leader for at least d.
@@ -134,7 +132,7 @@ func (v *Facts) witnessLostWrite() {
 	if len(v.SawLostWrite) == 0 {
 		return
 	}
-	v.warn("the witness has lost a write", Finding{
+	v.unsafe("the witness has lost a write", Finding{
 		ID: "witness-lost-write",
 		Text: distinctNames(v.SawLostWrite) + " found that the witness has lost a write. " +
 			"Its record was deleted or restored, a schema tool dropped its table, or a failover lost commits or left the old primary in use.",
@@ -206,7 +204,7 @@ func (v *Facts) witnessShared() {
 	switch {
 	case v.Proven:
 		f.Text = "Another cluster is using the witness record, so this one is running without it." + names
-		v.warn(short, f)
+		v.unsafe(short, f)
 	// A new process sees its own cluster's witness heartbeats shortly before it joins, so only raise
 	// the alarm once the process has been without a leader for a while.
 	case v.lacksLeaderFor(advice.GoneAfter):
@@ -232,7 +230,7 @@ func (v *Facts) witnessRisk() {
 	if v.Witness.Risk == "" {
 		return
 	}
-	v.warn("the witness's database can lose writes", Finding{
+	v.unsafe("the witness's database can lose writes", Finding{
 		ID: "witness-risk", Text: "A failover of the witness's database can give a lock two holders.", Help: sentence(v.Witness.Risk),
 	})
 }
