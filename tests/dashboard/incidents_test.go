@@ -168,3 +168,24 @@ func TestReleasedLocksAreCountedAsListed(t *testing.T) {
 		wantAnswer(t, c.Member(0), "", `m3 expired; 3 locks released`)
 	})
 }
+
+func TestACooldownIsNotBlamedForTimeoutsOnOtherKeys(t *testing.T) {
+	incident(t, func(t *testing.T, c *distlocktest.Cluster) {
+		const cooldownHelp = `calls failed: .*\n.*has the Cooldown option`
+		go c.Member(0).Do(t.Context(), "payout", work(time.Hour), distlock.Cooldown(10*time.Minute))
+		time.Sleep(time.Second)
+		if err := c.Member(2).ForceUnlock(t.Context(), "payout"); err != nil {
+			t.Fatal(err)
+		}
+		requests(10, time.Second, func(i int) { c.Member(i%3).Lock(t.Context(), "payout", distlock.Wait(5*time.Second)) })
+		time.Sleep(reported)
+		wantAnswer(t, c.Member(3), "", `especially for payout`, cooldownHelp)
+
+		time.Sleep(2 * time.Minute)
+		requests(40, 200*time.Millisecond, func(i int) {
+			c.Member(i%3).Do(t.Context(), "sku-42", work(time.Second), distlock.Wait(2*time.Second))
+		})
+		time.Sleep(reported)
+		wantAnswer(t, c.Member(3), "", `especially for sku-42`, `Shorten the critical section`, "!"+cooldownHelp)
+	})
+}

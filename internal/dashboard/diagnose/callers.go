@@ -292,7 +292,7 @@ func (v *Facts) failing(c *wire.CallStats) {
 	if slices.ContainsFunc(v.Reports.Hour, func(k ReportedKey) bool { return k.Holder.Detached && k.timeoutsIn(c) > 0 }) {
 		help = detachedHelp
 	}
-	if slices.ContainsFunc(v.Waiting, func(k Key) bool { return k.isCoolingDown() && k.GaveUp > 0 }) {
+	if v.timedOutInCooldown(c) {
 		help = cooldownHelp
 	}
 	if n := len(v.stuckKeys()); n > 0 { // the "stuck" findings already give advice
@@ -327,6 +327,15 @@ func (k ReportedKey) timeoutsIn(calls *wire.CallStats) int {
 		}
 	}
 	return 0
+}
+
+// timedOutInCooldown reports whether any of the given calls timed out waiting for a key that only a
+// cooldown blocks now. Key.GaveUp can't tell, because it also counts older calls.
+func (v *Facts) timedOutInCooldown(calls *wire.CallStats) bool {
+	return slices.ContainsFunc(v.Waiting, func(k Key) bool {
+		key := cmp.Or(string(k.KeyBase64), k.Key)
+		return k.isCoolingDown() && slices.ContainsFunc(calls.Keys, func(c wire.KeyCalls) bool { return c.GaveUp > 0 && string(c.Key) == key })
+	})
 }
 
 // failedHolder returns the name of a process whose failure explains the last minute's timeouts, or
