@@ -111,6 +111,14 @@ func shortened(keys []string) []string {
 // witness.
 func AtRisk(v *raftfsm.View, now time.Time) Loss { return lossOf(worthSaving(v, now)...) }
 
+// NeverPaused returns those of keys whose jobs have neither a pause nor a resume on record in v.
+func NeverPaused(v *raftfsm.View, keys []string) []string {
+	records := parseRecords(recordGrants(v))
+	return slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
+		return records[key].paused() || records[key].resumed() > 0
+	})
+}
+
 // Save returns the state of the jobs in v as JSON, or nil if they have none. It also returns the
 // jobs that don't fit in MaxSaved bytes. Save is pure.
 func Save(v *raftfsm.View, now time.Time) (data []byte, lost Loss) {

@@ -116,6 +116,9 @@ func TestLostPausesAreAFinding(t *testing.T) {
 					time.Sleep(2 * reported)
 				}
 				wantAnswer(t, m, "", `!previous cluster`, `\(paused\)`)
+				act(t, m, "resume", "key=mailer")
+				time.Sleep(2 * reported)
+				wantAnswer(t, m, "", `!previous cluster`, `!\(paused\)`)
 			})
 		})
 	}

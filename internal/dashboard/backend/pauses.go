@@ -25,22 +25,18 @@ func (b *Backend) RecordLostPauses(keys []string) {
 	}
 }
 
-// lostPauses returns the recently recorded jobs that aren't paused now. Another process may have
-// restored their pauses, so it returns nothing unless this process has a copy of the state.
-func (b *Backend) lostPauses() (keys []string) {
+// lostPauses returns the recently recorded jobs that this cluster has never paused. Another process
+// may have restored their pauses, so it returns nothing unless this process has a copy of the
+// state.
+func (b *Backend) lostPauses() []string {
 	loss := b.pauseLoss.Load()
 	if loss == nil || time.Since(loss.at) >= diagnose.LostPausesFor {
 		return nil
 	}
-	state, at := b.ownCopy()
+	state, _ := b.ownCopy()
 	if state == nil || state.InGracePeriod() {
 		return nil
 	}
-	paused := jobs.AtRisk(state, at).Paused
-	for _, key := range loss.keys {
-		if len(keys) < maxLostPauses && !slices.Contains(paused, key) {
-			keys = append(keys, key)
-		}
-	}
-	return keys
+	keys := jobs.NeverPaused(state, loss.keys)
+	return keys[:min(len(keys), maxLostPauses)]
 }
