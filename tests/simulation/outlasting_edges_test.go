@@ -2,6 +2,7 @@ package simulation_test
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -179,5 +180,35 @@ func TestVirtualAnExtensionWithALongCooldownIsRecorded(t *testing.T) {
 		o.Succeeds(l.Extend(o.Until(time.Second), time.Minute))
 		o.crashAndRestart(m)
 		o.wantLockedUntil(end, m, "k", distlock.Detached(5*time.Second), distlock.Cooldown(longExpiry))
+	})
+}
+
+// After the first restart, the locks are stand-ins, which belong to no session.
+func TestVirtualAClientKeepsItsLocksThroughGracefulRestarts(t *testing.T) {
+	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+		voter, holder := o.all[0], o.newClient()
+		o.fill(holder)
+		for range 2 {
+			o.Succeeds(voter.Leave(o.Until(time.Minute)))
+			voter.Start()
+			o.awaitGrants(voter, holder)
+			for i := range moreThanNamed {
+				o.wantBusy(voter, fmt.Sprint("order/", i))
+			}
+		}
+	})
+}
+
+func TestVirtualManyDetachedLocksAllowACleanShutdown(t *testing.T) {
+	withOutlasting(t, 3, distlocktest.NewWitness(), func(o outlasting) {
+		o.fill(o.all[1])
+		var leaves sync.WaitGroup
+		for _, m := range o.all {
+			leaves.Go(func() { o.Succeeds(m.Leave(o.Until(time.Minute))) })
+		}
+		leaves.Wait()
+		if r := o.ReadRecord(o.store); !r.HasEnded() {
+			o.Errorf("the record's state is %v, want a clean shutdown", r.State)
+		}
 	})
 }

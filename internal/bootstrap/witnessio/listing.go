@@ -168,6 +168,17 @@ func (l *termLocks) longestLocked(view *raftfsm.View) []raftfsm.Outlasting {
 	return all[:min(len(all), enough)]
 }
 
+// canNameAll reports whether a record has room for all of view's detached locks and cooldowns.
+func canNameAll(view *raftfsm.View) bool {
+	var d witness.Detached
+	for _, lock := range view.Outlasting(wire.MaxRestored+1, func(key string) bool { return jobs.StoresState(view, key) }) {
+		if !d.Add(witness.NamedLock{Restored: lock.Restored}) {
+			return false
+		}
+	}
+	return true
+}
+
 // acknowledge records that the witness has stored the given listing.
 func (l *termLocks) acknowledge(number uint64) {
 	l.mu.Lock()

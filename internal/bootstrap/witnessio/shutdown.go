@@ -90,6 +90,10 @@ func (w *Witness) HandleEnd(ctx context.Context, term *leader.Term) error {
 	// would overwrite the record's saved jobs with an incomplete set.
 	case w.node.IsRestoringJobs():
 		return nil
+	// A process that stays may hold a lock that doesn't fit in the record, such as one that was
+	// restored. It can only restate that lock in a grace period, which a clean shutdown skips.
+	case c.Sessions > 0 && !canNameAll(term.View()):
+		return nil
 	}
 	if _, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number}); err != nil {
 		return err
