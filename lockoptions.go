@@ -101,7 +101,7 @@ func TTL(d time.Duration) LockOption {
 // The lock also outlasts its cluster, as does a Cooldown. The next cluster restores it under a new
 // token, so guards and Adopt treat the old holder as stale, but Unlock, Cluster.Extend and Release
 // still work. If neither the witness record nor a surviving process names the key, a rival can get
-// it early, unless there is a witness and the rival asks for at least the same duration.
+// it early, unless there is a witness and the rival asks for the same duration.
 //
 // With a Witness and no DataDir, this has a price:
 //
