@@ -91,6 +91,9 @@ func (n *Node) abandoned(rep *replica.Replica) {
 		// left out, so log the details here.
 		_, lost := jobs.Save(view, now)
 		n.reportLoss(lost, jobs.RecordFull)
+		if isRecent { // the last heartbeat may have missed any pause
+			n.Dashboard.RecordLostPauses(jobs.AtRisk(view, now).Paused)
+		}
 	}
 	if isRecent {
 		l.locks = view.Outlasting(math.MaxInt, func(key string) bool { return jobs.StoresState(view, key) })

@@ -83,6 +83,32 @@ func TestReformIsNotOfferedAgainWhileTheClusterForms(t *testing.T) {
 	}
 }
 
+// With a witness, a new cluster restores the pauses that the last heartbeat saved.
+func TestAPauseThatTheWitnessMissedIsAFinding(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &rudeWitness{Witness: distlocktest.NewWitness()}
+		c := distlocktest.New(t, 3, func(_ int, cfg *distlock.Config) { cfg.Witness, cfg.Operator = w, anna })
+		leader := c.Leader()
+		m := c.Member((leader + 1) % 3)
+		go m.RunSingleton(t.Context(), "saved", untilCancelled)
+		go m.RunSingleton(t.Context(), "missed", untilCancelled)
+		time.Sleep(time.Second)
+		act(t, m, "pause", "key=saved")
+		time.Sleep(30 * time.Second)
+		w.rude.Store(true)
+		act(t, m, "pause", "key=missed")
+		time.Sleep(100 * time.Millisecond)
+		c.Kill(leader)
+		c.Kill((leader + 2) % 3)
+		w.rude.Store(false)
+		for range 60 {
+			time.Sleep(2 * time.Second)
+			wantAnswer(t, m, "", `!saved.* paused in the previous cluster`)
+		}
+		wantAnswer(t, m, "", `Job missed was paused in the previous cluster`, `(?m)^saved .*\(paused\)`)
+	})
+}
+
 // A log that was only loaded from disk may be of any age, so Reform doesn't restore its pauses.
 func TestLostPausesAreAFinding(t *testing.T) {
 	for name, restarts := range map[string]bool{"the survivor keeps running": false, "the survivor restarts": true} {

@@ -11,7 +11,7 @@ import (
 // maxLostPauses keeps serverFacts small. The finding names even fewer jobs.
 const maxLostPauses = 50
 
-// pauseLoss lists the paused jobs that this process couldn't pass on to a new cluster.
+// pauseLoss lists the paused jobs that this process didn't pass on to a new cluster.
 type pauseLoss struct {
 	keys []string
 	at   time.Time
