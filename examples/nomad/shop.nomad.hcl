@@ -1,5 +1,5 @@
 # Three shops on three machines, with in-memory locks and a database as the witness. The image is
-# your own: examples/service, plus the witness from docs/deploying.md, which opens SHOP_DSN.
+# your own, built from examples/service.
 #
 # Set DSN to your database's address, and PASSWORD to a password for the dashboard. Store them with
 # a new secret, and start the job:

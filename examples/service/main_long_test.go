@@ -12,10 +12,11 @@ import (
 
 func TestLongJobMovesOnSIGTERM(t *testing.T) {
 	binds := testport.ServiceExample.Pick(t, 3)
+	group := newGroup()
 	var all []*service
 	for _, bind := range binds {
 		// A session that is not closed would keep the job for longer than the test waits.
-		all = append(all, start(t, bind, "DISTLOCK_PEERS="+strings.Join(binds, ", ")+"\n", "DISTLOCK_SESSION_TTL=1m"))
+		all = append(all, start(t, bind, group, "DISTLOCK_PEERS="+strings.Join(binds, ", ")+"\n", "DISTLOCK_SESSION_TTL=1m"))
 	}
 	for _, s := range all {
 		s.awaitAnswer(t, "GET", s.admin+"/readyz", 200, "")

@@ -3,9 +3,13 @@
 package main
 
 import (
+	"context"
+	"crypto/rand"
+	"errors"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"strings"
@@ -13,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testport"
 	"github.com/godistlock/distlock/internal/harness/testseed"
@@ -45,6 +51,19 @@ func TestMainHasAtMost25Lines(t *testing.T) {
 // limit only ends a wait whose event never comes.
 func waitLimit(t *testing.T) time.Duration { return testseed.ByTier(t, 3*time.Minute, 30*time.Second) }
 
+// database returns the DSN of the PostgreSQL server that .ci/databases has started.
+func database(t *testing.T) string {
+	t.Helper()
+	dsn := os.Getenv("DISTLOCK_TEST_POSTGRES")
+	if dsn == "" {
+		t.Skip("DISTLOCK_TEST_POSTGRES is not set")
+	}
+	return dsn
+}
+
+// newGroup returns the variable for a group that has no witness record yet.
+func newGroup() string { return "DISTLOCK_GROUP=" + rand.Text() }
+
 // service is one process of the example.
 type service struct {
 	cmd         *exec.Cmd
@@ -61,7 +80,9 @@ func start(t *testing.T, bind string, env ...string) *service {
 	}
 	addrs := testport.ServiceExample.Pick(t, 2)
 	s := &service{cmd: exec.CommandContext(t.Context(), exe), shop: addrs[0], admin: addrs[1]}
-	s.cmd.Env = append([]string{playService + "=1", "DISTLOCK_BIND=" + bind, "SHOP_HTTP=" + s.shop, "SHOP_ADMIN=" + s.admin}, env...)
+	s.cmd.Env = append([]string{
+		playService + "=1", "DISTLOCK_BIND=" + bind, newGroup(), "SHOP_DSN=" + database(t), "SHOP_HTTP=" + s.shop, "SHOP_ADMIN=" + s.admin,
+	}, env...)
 	s.cmd.Stderr = &s.log
 	if err := s.cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -121,11 +142,41 @@ func TestServesAndStops(t *testing.T) {
 	s.awaitAnswer(t, "GET", s.admin+"/keys", 401, "SHOP_ADMIN_PASSWORD")
 	s.awaitAnswer(t, "GET", "anna:pw@"+s.admin+"/keys", 200, "mailer")
 	s.await(t, "the singleton runs", s.sendsMail)
+	s.awaitAnswer(t, "GET", "anna:pw@"+s.admin+"/overview", 200, `"in_use":true`)
+	s.awaitAnswer(t, "GET", "anna:pw@"+s.admin+"/jobs", 200, `"prune"`)
 	s.awaitAnswer(t, "POST", "anna:wrong@"+s.admin+"/login", 401, "")
 	s.awaitAnswer(t, "GET", "anna:pw@"+s.admin+"/keys", 200, `"can_force":true`)
 	s.terminate(t)
 	if log := s.log.String(); !strings.Contains(log, "mailer stopped") || !strings.Contains(log, "INFO left") {
 		t.Errorf("the job has not returned, or the process has not left:\n%s", log)
+	}
+}
+
+func TestStoreRejectsAFormerHolderEvenAfterPruning(t *testing.T) {
+	t.Setenv("SHOP_DSN", database(t))
+	store, locker := openStore(t.Context()), distlocktest.NewLocker(t)
+	defer store.db.Close()
+	lock, err := locker.Lock(t.Context(), rand.Text())
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx := context.WithoutCancel(lock.Context(t.Context()))
+	if err := errors.Join(store.sell(ctx), store.prune(ctx, time.Now()), store.sell(ctx)); err != nil {
+		t.Errorf("under the lock: got %v, want nil", err)
+	}
+	locker.Lose()
+	if err := store.sell(ctx); !errors.Is(err, distlock.ErrStaleFence) {
+		t.Errorf("after the lock was lost: got %v, want ErrStaleFence", err)
+	}
+}
+
+// Clients retry a 503, which would repeat a sale whose commit merely timed out.
+func TestASaleThatBeganIsNotAnsweredWith503(t *testing.T) {
+	answer := httptest.NewRecorder()
+	timesOut := func(context.Context) error { return context.DeadlineExceeded }
+	routes(distlocktest.NewLocker(t), timesOut).ServeHTTP(answer, httptest.NewRequest(http.MethodPost, "/order", nil))
+	if answer.Code != http.StatusInternalServerError {
+		t.Errorf("got status %d, want 500", answer.Code)
 	}
 }
 
@@ -141,7 +192,7 @@ func TestNobodyOperatesWithoutAPassword(t *testing.T) {
 func TestIsAliveWhileItJoins(t *testing.T) {
 	t.Parallel()
 	missing := testport.ServiceExample.Pick(t, 1)[0]
-	s := start(t, "127.0.0.1:0", "DISTLOCK_PEERS="+missing)
+	s := start(t, "127.0.0.1:0", "DISTLOCK_PEERS="+missing, "DISTLOCK_EXPECT=2")
 	s.awaitAnswer(t, "GET", s.admin+"/livez", 200, "")
 	s.awaitAnswer(t, "GET", s.admin+"/readyz", 503, missing)
 }
@@ -153,7 +204,9 @@ func TestFailsWithTheCause(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
-	for env, cause := range map[string]string{"SHOP_HTTP=" + taken.Addr().String(): "address already in use", "DISTLOCK_VOTERS=2": "DISTLOCK_VOTERS"} {
+	for env, cause := range map[string]string{
+		"SHOP_HTTP=" + taken.Addr().String(): "address already in use", "DISTLOCK_VOTERS=2": "DISTLOCK_VOTERS", "SHOP_DSN=": "set SHOP_DSN",
+	} {
 		s := start(t, "127.0.0.1:0", env)
 		if err := s.cmd.Wait(); s.cmd.ProcessState.ExitCode() != 1 || !strings.Contains(s.log.String(), cause) {
 			t.Errorf("%s: got %v, want exit status 1 and %q in the log:\n%s", env, err, cause, &s.log)

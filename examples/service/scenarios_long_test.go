@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"errors"
+	"net/http"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,13 +15,18 @@ import (
 )
 
 // These tests also cover contrib/kubewitness/example. tests/manual checks that its handler
-// equals this one, and that the two go statements below equal those of both programs.
+// equals this one, and that the go statements below equal those of both programs.
 
-func TestLongScenariosOfRoutes(t *testing.T) {
-	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) { s.Handler(routes) })
+// routesWithoutStore leaves the sale to the scenario.
+func routesWithoutStore(locks distlock.Locker) http.Handler {
+	return routes(locks, context.Context.Err)
 }
 
-func TestLongHangUpInRoutes(t *testing.T) { scenario.HangUp(t, routes) }
+func TestLongScenariosOfRoutes(t *testing.T) {
+	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) { s.Handler(routesWithoutStore) })
+}
+
+func TestLongHangUpInRoutes(t *testing.T) { scenario.HangUp(t, routesWithoutStore) }
 
 func TestLongScenariosOfJobs(t *testing.T) {
 	scenario.Run(t, func(t *testing.T, s *scenario.Scenario) {
@@ -36,7 +42,11 @@ func TestLongScenariosOfJobs(t *testing.T) {
 			fail := func(err error) { results <- err }
 			go func() { fail(cluster.RunSingleton(ctx, "mailer", sendMail)) }()
 			go func() { fail(cluster.RunCron(ctx, "report", distlock.Daily(3, 0, time.UTC), writeReport)) }()
-			return errors.Join(<-results, <-results)
+			store := struct {
+				prune func(context.Context, time.Time) error
+			}{func(context.Context, time.Time) error { return nil }}
+			go func() { fail(cluster.RunCron(ctx, "prune", distlock.Daily(4, 0, time.UTC), store.prune)) }()
+			return errors.Join(<-results, <-results, <-results)
 		})
 		s.PassLostTick()
 		if n := reports.Load(); n != 1 {

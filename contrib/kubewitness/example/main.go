@@ -1,5 +1,5 @@
-// This program is the shop deployed by the Kubernetes manifests. It is [examples/service] plus a
-// call to [incluster.Configure].
+// This program is the shop deployed by the Kubernetes manifests. It is [examples/service] without
+// the database, and with a call to [incluster.Configure].
 //
 // It reads these environment variables in addition to the ones in [distlock.ConfigFromEnv]:
 //
@@ -62,7 +62,7 @@ func main() {
 		log.Fatal(err)
 	}
 
-	shop.Handler = routes(cluster)
+	shop.Handler = routes(cluster, sell)
 	admin.Handler = cluster.Handler()
 	ctx, fail := context.WithCancelCause(signalled) // shut down if any component exits
 	go func() { fail(shop.ListenAndServe()) }()
@@ -92,28 +92,35 @@ func operator(r *http.Request) (string, error) {
 // routes returns the public handler. The pod keeps receiving traffic while the cluster has no
 // leader, so each order bounds its wait. It uses Wait rather than a deadline, because under
 // contention every order would acquire the lock just before its deadline and be interrupted.
-func routes(locks distlock.Locker) http.Handler {
+func routes(locks distlock.Locker, sell func(context.Context) error) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /order", func(w http.ResponseWriter, r *http.Request) {
-		var sold distlock.Fence
+		var token distlock.Fence                  // zero until the sale begins
 		ctx := context.WithoutCancel(r.Context()) // a hang-up must not interrupt a sale
 		err := locks.Do(ctx, "sku-42", func(ctx context.Context, fence distlock.Fence) error {
 			if err := r.Context().Err(); err != nil {
 				return err // the client hung up before the sale began
 			}
-			// Sell here in SQLGuard.Tx. Use ctx, which is cancelled if the lock is lost, and add a timeout.
-			sold = fence
-			return nil
+			token = fence
+			return sell(ctx)
 		}, distlock.Wait(5*time.Second))
-		if err != nil {
-			log.Print(err) // The error contains host names, so don't send it to the client.
-			http.Error(w, "try again later", http.StatusServiceUnavailable)
+		if err == nil {
+			fmt.Fprintf(w, "sold under fence %d\n", token)
 			return
 		}
-		fmt.Fprintf(w, "sold under fence %d\n", sold) // not earlier: Do fails if the lock was lost
+		log.Print(err) // The error contains host names, so don't send it to the client.
+		if token == 0 {
+			http.Error(w, "try again later", http.StatusServiceUnavailable)
+		} else {
+			http.Error(w, "the order may have been placed", http.StatusInternalServerError)
+		}
 	})
 	return mux
 }
+
+// sell runs inside Do. Write to your database here, in SQLGuard.Tx. Use ctx, which is cancelled if
+// the lock is lost, and add a timeout.
+func sell(ctx context.Context) error { return ctx.Err() }
 
 // sendMail runs in one pod at a time, until its context is cancelled.
 func sendMail(ctx context.Context) error {
