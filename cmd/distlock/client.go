@@ -149,9 +149,9 @@ func (a answer) failure(otherwise int) error {
 // loginAdvice says what to do about a refusal.
 func (a answer) loginAdvice() string {
 	if a.hadCredentials {
-		return "the credentials were not accepted; check DISTLOCK_AUTHORIZATION, or else user:password@ in URL"
+		return "the credentials were not accepted; if the service has a login, check DISTLOCK_AUTHORIZATION, or else user:password@ in URL"
 	}
-	return "no credentials were sent; put user:password@ in URL, or set DISTLOCK_AUTHORIZATION"
+	return "no credentials were sent; if the service has a login, put user:password@ in URL, or set DISTLOCK_AUTHORIZATION"
 }
 
 // send follows no redirect, because a login page would look like a success.

@@ -43,7 +43,8 @@ import (
 // takeover after a crash blocks every job for that long. Cluster.RunCron cancels its job instead,
 // so it fails over sooner.
 //
-// If a job hangs, force-unlock its name. Another process can then start it within a minute.
+// If a job hangs, force-unlock its name. Another process can then start it within a minute. If the
+// hung process has lost its session since the run began, restart that process instead.
 func NewLocker(c *distlock.Cluster, minGap time.Duration) gocron.Locker {
 	return &locker{cluster: c, minGap: minGap, names: map[string]*name{}}
 }

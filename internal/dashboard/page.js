@@ -2,7 +2,7 @@
 const POLL_MS = 2000, TIMEOUT_MS = 3000, MAX_RETRY_MS = 8000, MAX_OPEN = 8, MAX_KEYS = 50, POINTS = 180;
 const SYMBOLS = { ok: '●', info: '●', warn: '▲', bad: '■' };
 const UNKNOWN_HOLDER = 'The holder of this detached lock is unknown, but its work may still be running.';
-const PAUSES_AFTER_REFORM = 'Paused jobs start again, unless the witness or a voter or standby that has kept running knows of the pause.';
+const PAUSES_AFTER_REFORM = 'Paused jobs start again, unless the witness has saved the pause. Without a witness, a voter or standby that has kept running must know of it.';
 const NO_MATCH = 'No key in use begins with this text. Search matches the exact beginning of a key, and is case-sensitive.';
 
 let view; // the last overview
@@ -219,7 +219,7 @@ function keys() {
   // An open row stays when its last waiter leaves.
   for (const [id, detail] of opened) if (!list.some(k => keyID(k) === id)) list.push(detail.key);
   const [shown, more] = fold('key', list, (k, i) => search || i < 5 || opened.has(keyID(k)));
-  const none = search ? found ? found.error ?? (found.text ? NO_MATCH : 'No keys are in use.') : 'Searching…'
+  const none = search ? found ? found.error ?? (found.partial ? 'This process knows of no such key.' : found.text ? NO_MATCH : 'No keys are in use.') : 'Searching…'
     : view.proven ? 'No requests are waiting for a lock.' : 'Only a leader knows which requests are waiting.';
   const note = present(search ? [
     shown.length && found?.error, found?.stale && lastKnown(found.stale),

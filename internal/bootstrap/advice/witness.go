@@ -87,7 +87,7 @@ func (p Process) firstStart() string {
 		reform += " in a process without NoVote"
 	}
 	return "the witness had no record, so this is a first start, unless the record was deleted while locks were held; " +
-		"no action is needed: the cluster starts at about " + p.Clock.text(p.Witness.NoticeEnd()) + ", when any such lock has expired; " +
+		"no action is needed: the cluster starts at about " + p.Clock.text(p.Witness.NoticeEnd()) + ", when any ordinary lock has expired; " +
 		"this wait happens only once, and a restart does not begin it again; " +
 		"if you are sure that no earlier process is running, " + reform + " ends it early"
 }

@@ -283,6 +283,9 @@ func (v *Facts) replaced() {
 	if len(v.SawLostWrite) > 0 {
 		help = "The write that the witness lost may have caused this. Check any work that was running."
 	}
+	if !v.Durable && !v.Witness.InUse {
+		help += " Paused jobs have started again, unless a voter or standby survived."
+	}
 	v.warn("earlier locks were lost", Finding{
 		ID: "lost", Since: v.Replaced, Text: "A new cluster took over at " + v.clock(v.Replaced) + ", so all ordinary locks were lost.",
 		Help: help + " This finding clears after ten minutes.",

@@ -12,7 +12,7 @@ import (
 const LostPausesFor = lostFor
 
 // PausesAfterReform warns an operator before a reform. page.js uses the same words.
-const PausesAfterReform = "Paused jobs start again, unless the witness or a voter or standby that has kept running knows of the pause."
+const PausesAfterReform = "Paused jobs start again, unless the witness has saved the pause. Without a witness, a voter or standby that has kept running must know of it."
 
 // pauseLasts says which restarts a pause survives in this setup.
 func (v *Facts) pauseLasts() string {
