@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -231,7 +230,7 @@ func TestHeldByOmitsWaitersAndDetachedGrants(t *testing.T) {
 	f, index := opened(t, 2)
 	detach := wire.Op{Kind: wire.OpSetTimeLimit, Seq: 3, Options: &wire.RequestOptions{Time: 1000, Revision: 1}}
 	opsIn(t, f, &index, []wire.Op{acquire(1, "a"), acquire(2, "b"), acquire(3, "c"), detach, acquire(4, "a")})
-	if first, second := slices.Collect(f.View().HeldBy(1)), slices.Collect(f.View().HeldBy(2)); len(first) != 2 || len(second) != 0 {
-		t.Errorf("the sessions hold %q and %q, want two keys and none", first, second)
+	if first, second := f.View().s.countHeldBy(1), f.View().s.countHeldBy(2); first != 2 || second != 0 {
+		t.Errorf("the sessions hold %d and %d locks, want 2 and 0", first, second)
 	}
 }

@@ -48,7 +48,7 @@ const MaxCounted = 10_000
 type Notice struct {
 	Kind    NoticeKind
 	Member  string // owner of the terminated session, or of the oldest force-unlocked grant
-	Locks   int    // locks that the session held when it terminated (see View.HeldBy)
+	Locks   int    // locks that the session held when it terminated (see View.EachHeldBy)
 	Key, By string // for LockForced: the key and the process that force-unlocked it
 }
 

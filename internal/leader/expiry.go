@@ -2,7 +2,6 @@ package leader
 
 import (
 	"fmt"
-	"iter"
 	"strconv"
 	"strings"
 	"time"
@@ -138,7 +137,7 @@ func (t *Term) expire() {
 		if !ok || s.Renewed != seen {
 			continue
 		}
-		locks, keys := describeLocks(view.HeldBy(id))
+		locks, keys := describeLocks(view, id)
 		t.batch.add(item{cmd: raftfsm.Expire{Session: id, Term: t.Number, Seen: seen}, done: func(r raftfsm.Reply, err error) {
 			if err == nil && r.Code == 0 {
 				t.logExpired(s.Name, locks, keys)
@@ -150,14 +149,15 @@ func (t *Term) expire() {
 // maxLoggedKeys bounds the keys in one warning.
 const maxLoggedKeys = 10
 
-// describeLocks counts the given keys, and lists the last few for the log. Those belong to the work
-// that was in progress, whereas a process acquires the keys of its jobs when it starts.
-func describeLocks(keys iter.Seq[string]) (count int, text string) {
+// describeLocks counts a session's keys, and lists the last few for the log. Those belong to the
+// work that was in progress, whereas a process acquires the keys of its jobs when it starts.
+func describeLocks(view *raftfsm.View, session uint64) (count int, text string) {
 	var last []string
-	for key := range keys {
+	view.EachHeldBy(session, func(key string) bool {
 		count++
 		last = append(last[max(0, len(last)+1-maxLoggedKeys):], key)
-	}
+		return true
+	})
 	for i, key := range last {
 		last[i] = strconv.Quote(key)
 	}
