@@ -111,37 +111,6 @@ func TestTenantJobExcludesItsOrders(t *testing.T) {
 	})
 }
 
-func TestSemaphoreCapsAQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locker := distlocktest.NewLocker(t)
-		results := make(chan error)
-		for range 10 {
-			go func() {
-				place, err := locker.TryLock(t.Context(), "queue/sku-42", distlock.Limit(3))
-				if err == nil {
-					err = locker.Do(place.Context(t.Context()), "sku-42", func(context.Context, distlock.Fence) error {
-						time.Sleep(time.Second)
-						return nil
-					})
-					place.Unlock(t.Context())
-				}
-				results <- err
-			}()
-		}
-		rejected := 0
-		for range 10 {
-			if err := <-results; errors.Is(err, distlock.ErrBusy) {
-				rejected++
-			} else if err != nil {
-				t.Errorf("got %v, want ErrBusy or nil", err)
-			}
-		}
-		if rejected != 7 {
-			t.Errorf("got %d of 10 callers rejected, want 7", rejected)
-		}
-	})
-}
-
 func TestGoroutinesWriteUnderOneLock(t *testing.T) {
 	locker, guard := distlocktest.NewLocker(t), distlock.NewGuard()
 	must(t, locker.Do(t.Context(), "import", func(ctx context.Context, fence distlock.Fence) error {

@@ -62,8 +62,7 @@ func TestLongFirstProgramIsSafeToDeploy(t *testing.T) {
 }
 
 func TestLongReadmeProgramRuns(t *testing.T) {
-	code := strings.Replace(blocksOf(t, "go", "README.md")[0].complete(), "package p", "package main", 1)
-	out, err := exec.CommandContext(t.Context(), buildProgram(t, withFreePorts(t, code))).CombinedOutput()
+	out, err := runAlone(t, blocksOf(t, "go", "README.md")[0].code)
 	if want := "sold with fencing token"; err != nil || !strings.Contains(string(out), want) {
 		t.Errorf("got output %q and error %v, want %q and no error", out, err, want)
 	}
@@ -87,13 +86,20 @@ func TestLongReadmeProgramRunsItsCronJobUntilSIGTERM(t *testing.T) {
 		_, hasDeadline := ctx.Deadline()
 		log.Print("Leave has its own timeout: ", hasDeadline && ctx.Err() == nil)
 		`+leaveCall, 1)
-	code := strings.Replace(program.complete(), "package p", "package main", 1)
-	out, err := exec.CommandContext(t.Context(), buildProgram(t, withFreePorts(t, code))).CombinedOutput()
+	out, err := runAlone(t, program.code)
 	for _, want := range []string{"INFO joined", "RunCron returned after the signal: true", "Leave has its own timeout: true", "INFO left"} {
 		if err != nil || !strings.Contains(string(out), want) {
 			t.Errorf("got output %q and error %v, want %q and no error", out, err, want)
 		}
 	}
+}
+
+// runAlone runs code as a cluster of one, and returns its output.
+func runAlone(t *testing.T, code string) ([]byte, error) {
+	t.Helper()
+	command := exec.CommandContext(t.Context(), buildProgram(t, code))
+	command.Env = []string{"DISTLOCK_EXPECT=1", "DISTLOCK_BIND=127.0.0.1:0"}
+	return command.CombinedOutput()
 }
 
 // buildProgram builds code with the library of this checkout, and returns the executable.

@@ -1,5 +1,6 @@
 // Package cache prevents a cache stampede. One caller rebuilds a missing entry, while the others
-// wait for it and then continue together.
+// wait for it and then continue together. With Do, they would pass through the lock one at a time,
+// and those at the back would time out.
 package cache
 
 import (
@@ -19,7 +20,8 @@ import (
 // the Wait well above it.
 //
 // If a rebuild fails, its caller gets the error. The others then take turns, so the next one tries
-// again. If the cluster can't grant locks, a cache miss returns the lock call's error.
+// again. In a large stampede, those at the back may then get ErrBusy even though the entry is back.
+// If the cluster can't grant locks, a cache miss returns the lock call's error.
 //
 // A rebuild that has lost its lock can still overwrite a newer entry. Give entries an expiry, or
 // store them through a guard with distlock.FenceFrom.

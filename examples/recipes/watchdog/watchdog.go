@@ -1,5 +1,17 @@
 // Package watchdog fails a job over when it hangs. A job's lock normally lasts as long as its
-// process, so a deadlocked job would keep its key forever.
+// process, so a deadlocked job would keep its key forever. Extend gives the lock an expiry, and
+// only resets a local timer, so it is cheap.
+//
+// The dashboard stays green once another process has taken over, so alert on the log warning "job
+// still running after cancellation". The expiry also counts in distlock_locks_lost_total, as does
+// pausing the job.
+//
+// In a cron job, call Extend at the start of a run and after each step. A hung tick then fails, and
+// other processes run the later ones.
+//
+// A shard whose lock has expired restarts in the same process, where it may hang again. To move it,
+// watch the shard's context. If context.Cause matches distlock.ErrExpired, shut the process down,
+// which hands all its shards to the others.
 package watchdog
 
 import (

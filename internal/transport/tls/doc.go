@@ -30,4 +30,8 @@
 // because new members don't know it yet. Package mux limits the CPU spent on failed handshakes.
 // That limit favors hosts with no failures, and doesn't apply to a preauthenticated handshake from
 // a host that is known to have completed one.
+//
+// Enough replays can still exhaust that limit. New members that share the attacker's address are
+// then rejected until two seconds after the last replay. The limit excludes the time spent in the
+// user's callbacks and in a custom crypto.Signer, because they may be waiting on the network.
 package tls

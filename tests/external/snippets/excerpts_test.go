@@ -67,12 +67,7 @@ func recommendedDefaults(_ int, cfg *distlock.Config) {
 }
 
 func placeOrder(ctx context.Context, locker distlock.Locker) error {
-	lock, err := locker.Lock(ctx, "sku-42", distlock.Wait(15*time.Second))
-	if err != nil {
-		return err
-	}
-	defer lock.Unlock(ctx)
-	return sell(lock.Context(ctx), lock.Fence()) // the context is cancelled if the lock is lost
+	return locker.Do(ctx, "sku-42", sell, distlock.Wait(15*time.Second))
 }
 
 func sell(ctx context.Context, _ distlock.Fence) error { return ctx.Err() }

@@ -367,6 +367,27 @@ func raiseTokensTooEarly(t *testing.T) {
 	wants(t, "the old token after step 4", admitted(db, guard, sql.LevelDefault, forgotten, "k"), distlock.ErrStaleFence)
 }
 
+func TestLongRaisingTokensOnMySQLRejectsForgottenOnes(t *testing.T) {
+	statements := fromManual(t, "runbook.md", "## Restoring the database", "(?s)On MySQL and MariaDB:\\s+```sql\n(.*?)```")
+	each(t, func(t *testing.T, d database) {
+		if d.dialect != distlock.MySQL {
+			return
+		}
+		db := d.open(t)
+		guard := d.guard(t, db)
+		forgotten := distlock.Fence(time.Now().UnixMicro())
+		wants(t, "a token from before the backup", admitted(db, guard, sql.LevelDefault, forgotten-1000, "known"), nil)
+		for statement := range strings.Lines(strings.TrimSpace(strings.ReplaceAll(statements, "distlock_fences", guard.Table))) {
+			exec(t, db, statement)
+		}
+		next := distlock.Fence(time.Now().Add(time.Second).UnixMicro())
+		for _, key := range []string{"known", "new"} {
+			wants(t, "a forgotten token for "+key, admitted(db, guard, sql.LevelDefault, forgotten, key), distlock.ErrStaleFence)
+			wants(t, "the next cluster's token for "+key, admitted(db, guard, sql.LevelDefault, next, key), nil)
+		}
+	})
+}
+
 // copyExactlyOrNotAtAll checks that step 3 either copies the record, or reports a failure and keeps
 // the restored one. The cases share a directory, so each finds the files of the one before it.
 func copyExactlyOrNotAtAll(t *testing.T) {
