@@ -6,7 +6,7 @@ toolchain go1.25.14
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/godistlock/distlock v0.0.0-20270104215721-2126fbf3021b
+	github.com/godistlock/distlock v0.0.0-20270105141854-363137929167
 	github.com/robfig/cron/v3 v3.0.1
 )
 

@@ -5,7 +5,7 @@ go 1.26.0
 toolchain go1.26.8
 
 require (
-	github.com/godistlock/distlock v0.0.0-20270104215721-2126fbf3021b
+	github.com/godistlock/distlock v0.0.0-20270105141854-363137929167
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260817212433-ac3dfec99bb1
 	google.golang.org/grpc v1.85.0
 	google.golang.org/protobuf v1.36.12

@@ -5,7 +5,7 @@ go 1.26.0
 toolchain go1.26.8
 
 require (
-	github.com/godistlock/distlock v0.0.0-20270104215721-2126fbf3021b
+	github.com/godistlock/distlock v0.0.0-20270105141854-363137929167
 	k8s.io/api v0.35.12
 	k8s.io/apimachinery v0.35.12
 	k8s.io/client-go v0.35.12

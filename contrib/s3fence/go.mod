@@ -4,7 +4,7 @@ go 1.25.0
 
 toolchain go1.25.14
 
-require github.com/godistlock/distlock v0.0.0-20270104215721-2126fbf3021b
+require github.com/godistlock/distlock v0.0.0-20270105141854-363137929167
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
