@@ -185,6 +185,15 @@ func (t *Term) logExpired(member string, locks int, keys string) {
 	t.logger.Warn(text, "member", member, "locks", locks, "key", keys, "voters", VotersText(voters, answering))
 }
 
+// logRestart logs the locks of a session in view whose process crashed, and was restarted before
+// the session could expire.
+func (t *Term) logRestart(view *raftfsm.View, old raftfsm.SessionInfo) {
+	if locks, keys := describeLocks(view, old.ID); locks > 0 {
+		t.logger.Warn("session expired: the process crashed and has restarted; check any data written without a fencing token",
+			"member", old.Name, "locks", locks, "key", keys)
+	}
+}
+
 // CountResponsive returns the total number of voters, and how many voters and standbys are
 // responding to the leader.
 func (t *Term) CountResponsive() (all, voters, standbys int) {

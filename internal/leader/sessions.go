@@ -148,9 +148,13 @@ func (t *Term) Create(ctx context.Context, c wire.CreateSession) (wire.SessionRe
 		}
 		return wire.SessionReply{Code: wire.CodeNotOpen, Text: why}, nil
 	}
+	before := t.View()
 	r, err := t.Propose(ctx, raftfsm.Create{CreateSession: c})
 	if err != nil {
 		return wire.SessionReply{}, err
+	}
+	if old, ok := before.SessionNamed(c.Name); ok && old.Instance != c.Instance && r.Code == wire.CodeOK {
+		t.logRestart(before, old)
 	}
 	ttl, isCovered := t.coveredTTL()
 	if !isCovered {

@@ -25,23 +25,28 @@ func incident(t *testing.T, f func(*testing.T, *distlocktest.Cluster)) {
 
 // A killed process can't log its own keys, so only the leader can say which data to check.
 func TestLeaderLogsTheLatestKeysOfAKilledProcess(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var log fixture.Log
-		c := distlocktest.New(t, 2, func(i int, cfg *distlock.Config) {
-			cfg.NoVote, cfg.Expect, cfg.Logger = i == 1, 1, log.Logger()
-		})
-		for i := range 12 {
-			if _, err := c.Member(1).Lock(t.Context(), fmt.Sprint("order\n", i)); err != nil {
-				t.Fatal(err)
+	want := regexp.MustCompile(`session expired.* locks=12 key="\\"order\\\\n2\\", .*order\\\\n11\\" and 2 more"`)
+	for _, restarts := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			var log fixture.Log
+			c := distlocktest.New(t, 2, func(i int, cfg *distlock.Config) {
+				cfg.NoVote, cfg.Expect, cfg.Logger = i == 1, 1, log.Logger()
+			})
+			for i := range 12 {
+				if _, err := c.Member(1).Lock(t.Context(), fmt.Sprint("order\n", i)); err != nil {
+					t.Fatal(err)
+				}
 			}
-		}
-		c.Kill(1)
-		time.Sleep(15 * time.Second)
-		want := regexp.MustCompile(`session expired.* locks=12 key="\\"order\\\\n2\\", .*order\\\\n11\\" and 2 more"`)
-		if !want.MatchString(log.String()) {
-			t.Errorf("got the log\n%s\nwant a match for %s", &log, want)
-		}
-	})
+			c.Kill(1)
+			if restarts {
+				c.Start(1)
+			}
+			time.Sleep(15 * time.Second)
+			if got := len(want.FindAllString(log.String(), -1)); got != 1 {
+				t.Errorf("with a restart (%t): got %d lines that match %s, want one:\n%s", restarts, got, want, &log)
+			}
+		})
+	}
 }
 
 // requests starts n requests at a fixed rate, and waits for them.
