@@ -102,7 +102,7 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	v.Group = b.cfg.Group
 	v.Stopped = b.ctx.Err() != nil
 	v.NoSession = !b.host.HasSession()
-	v.Started = b.onWall(b.started)
+	v.Started = v.At.Add(-time.Since(b.started)) // v.At may come from the leader's clock
 	if err := b.host.Failure(); err != nil {
 		v.Failure = err.Error()
 	}

@@ -401,7 +401,7 @@ func (v *Facts) fewVoters() {
 	case (isDeployed || hasLostVoter) && n < 3 && !growsSoon:
 		f.Text += " If one fails, " + outage(v.takesOver())
 		if v.Witness.InUse {
-			f.Help += " If the service has only one or two replicas on purpose, set Expect to 1."
+			f.Help += " If the service has only one or two replicas on purpose, set Expect to 1 in the code that sets Witness."
 		}
 		if v.takesOver() {
 			v.warn("a single failure would lose them all", f)

@@ -45,7 +45,7 @@ func TestFindings(t *testing.T) {
 		alone = "bad No locks can be granted.\n" +
 			"no-majority bad shop-1 cannot reach any other process. Check their dashboards first. No locks can be granted. " +
 			"Voters missing since 14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expired by 14:01:49, unless they are detached."
-		drops        = " Reform drops all locks, except detached ones that the witness or a remaining process knows of."
+		drops        = " Reform drops all locks, except some detached ones."
 		risk         = " If they are still running, a lock can have two holders after Reform." + drops
 		unknown      = " shop-1 doesn't know which locks are held."
 		noSpareVoter = but + "one more voter failure would lose quorum.\none-left warn 2 of 3 voters are responding. If one more fails, no locks can be granted. | "
@@ -232,7 +232,7 @@ func TestFindings(t *testing.T) {
 			v.Voters, v.Setup = Voters{All: 1, Answering: 1, Needed: 1}, &Setup{Witness: true}
 		},
 			but + "a single failure would lose them all.\nvoters warn The cluster has 1 of 3 voters. If one fails, " + takeover + " | Start another process that can vote. " +
-				"If the service has only one or two replicas on purpose, set Expect to 1."},
+				"If the service has only one or two replicas on purpose, set Expect to 1 in the code that sets Witness."},
 		"two replicas on purpose, after a rollout": {func(v *Facts) {
 			witness(v, 15, "")
 			v.Voters, v.Setup, v.MeantFew = Voters{All: 2, Answering: 2, Needed: 2}, &Setup{Witness: true}, true

@@ -64,7 +64,7 @@ func (v *Facts) reformRisk() string {
 	if v.Witness.InUse {
 		risk = "The witness allows Reform only if the missing processes have no leader."
 	}
-	risk += " Reform drops all locks, except detached ones that the witness or a remaining process knows of."
+	risk += " Reform drops all locks, except some detached ones."
 	if !v.KnowsLocks() {
 		risk += " " + v.From + " doesn't know which locks are held."
 	}
