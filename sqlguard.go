@@ -197,6 +197,9 @@ var errNoDB = fmt.Errorf("%w SQLGuard: the database is nil", ErrInvalid)
 //   - On MySQL and MariaDB, set clientFoundRows=true in the DSN, or a write that changes nothing
 //     looks stale.
 //
+// Where Tx isn't supported, as on TiDB, begin your own transaction with a statement that sets only
+// the token. Check it with StaleIfNone, and then read with SELECT … FOR UPDATE.
+//
 // At REPEATABLE READ and above, you may get a retryable error instead; see [SQLGuard.Admit].
 func StaleIfNone(res sql.Result, err error) error {
 	if err != nil {

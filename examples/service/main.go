@@ -71,7 +71,7 @@ func config() distlock.Config {
 		log.Fatal(err)
 	}
 	cfg.Operator = operator // authorizes access to the dashboard
-	// A laptop has no Bind, and must not take over the record of staging.
+	// A laptop has no Bind. It runs alone without a witness, so give it its own database.
 	if cfg.Bind != "" {
 		// The witness has its own pool, so that a traffic spike can't starve it.
 		cfg.Witness = distlock.SQLWitness{DB: openPool(), Dialect: distlock.Postgres}

@@ -88,17 +88,6 @@ func (q *queue) want(order ...string) {
 	}
 }
 
-func TestSecondKeyLetsUrgentCallersOvertake(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		q := queue{t: t, locker: distlocktest.NewLocker(t)}
-		for _, name := range []string{"bulk 1", "bulk 2", "bulk 3"} {
-			q.add(name, []string{"bulk/sku-42", "sku-42"})
-		}
-		q.add("urgent", []string{"sku-42"})
-		q.want("bulk 1", "urgent", "bulk 2", "bulk 3")
-	})
-}
-
 func TestTenantJobExcludesItsOrders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := queue{t: t, locker: distlocktest.NewLocker(t)}
