@@ -280,7 +280,7 @@ func (setup restoreSetup) followRunbook(t *testing.T) {
 	if want := "after after before"; notes != want {
 		t.Errorf("got the orders %q, want %q", notes, want)
 	}
-	if s.onDisk {
+	if s.onDisk || !s.losesOldServer { // the latest record names the lock too
 		_, err := s.processes[0].TryLock(t.Context(), "detached")
 		wants(t, "TryLock of the detached lock", err, distlock.ErrHeld)
 		wants(t, "Release", s.processes[0].Release(t.Context(), detached.Handle()), nil)
