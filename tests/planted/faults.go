@@ -27,8 +27,9 @@ var faults = []fault{
 	{"near-deadline-excuses-a-stall", "internal/session/detached.go", "took <= d.limit/5", "(took <= d.limit/5 || PLANTED)"},
 
 	// Detached locks in the next cluster
-	{"record-names-no-lock", "internal/bootstrap/witnessio/inherit.go", "locks, bound := d.Inherit(w.cfg.WallClock())",
-		"locks, bound := d.Inherit(w.cfg.WallClock()); if PLANTED { locks = nil }"},
+	{"record-names-no-lock", "internal/bootstrap/witnessio/inherit.go", "d := seen.Detached.Inherit(w.cfg.WallClock())",
+		"d := seen.Detached.Inherit(w.cfg.WallClock()); if PLANTED { d.Named = nil }"},
+	{"clean-end-drops-a-survivors-locks", "internal/bootstrap/witnessio/shutdown.go", "case c.Sessions > 0 && ", "case !PLANTED && c.Sessions > 0 && "},
 	{"holder-restates-nothing", "internal/session/claims.go", "if len(locks) > 0 {", "if len(locks) > 0 && !PLANTED {"},
 	{"survivor-ignores-its-last-entries", "internal/replica/laststate.go", "r.FSM.Preview(r.unapplied)",
 		"r.FSM.Preview(r.unapplied[:map[bool]int{false: len(r.unapplied)}[PLANTED]])"},
@@ -212,6 +213,7 @@ var finders = map[string]string{
 	"cancelled-run-is-repeated-forever":    "TestRunThatAlwaysLosesItsSessionIsRepeatedOnce",
 
 	"record-names-no-lock":              "TestVirtualALockOutlastsItsCluster/all_processes_crash/detached",
+	"clean-end-drops-a-survivors-locks": "TestVirtualAClientKeepsItsLocksThroughGracefulRestarts",
 	"holder-restates-nothing":           "TestVirtualALockOutlastsItsCluster/its_holder_survives/detached",
 	"survivor-ignores-its-last-entries": "TestVirtualALockOutlastsItsCluster/a_copy_of_the_log_survives/detached",
 	"long-lock-needs-no-record":         "TestVirtualALockOutlastsItsCluster/the_only_process_is_partitioned/detached",

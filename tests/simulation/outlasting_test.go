@@ -114,7 +114,10 @@ func (o outlasting) wantFree(m *world.Member, key string) {
 
 func (o outlasting) wantBusy(m *world.Member, key string, opts ...distlock.LockOption) {
 	o.T.Helper()
-	if _, err := m.Cluster().TryLock(o.Until(world.AfterLoss), key, opts...); !errors.Is(err, distlock.ErrHeld) {
+	switch _, err := m.Cluster().TryLock(o.Until(world.AfterLoss), key, opts...); {
+	case err == nil:
+		o.Errorf("a reserved key was granted: TryLock(%q) = nil, want ErrHeld", key)
+	case !errors.Is(err, distlock.ErrHeld):
 		o.Errorf("TryLock(%q) = %v, want ErrHeld", key, err)
 	}
 }
