@@ -102,12 +102,18 @@ func (o outlasting) crashAndRestart(members ...*world.Member) {
 func (o outlasting) wantLockedUntil(end time.Time, rival *world.Member, key string, opts ...distlock.LockOption) {
 	o.T.Helper()
 	o.Unlock(o.lock(rival, key, opts...))
+	if early := time.Until(end); early > 0 {
+		o.Fatalf("a reserved key was granted: %q, %v before its expiry", key, early)
+	}
 	o.WantBetween("the delay of the next grant after the expiry", time.Since(end), 0, world.AfterLoss+world.AMoment)
 }
 
 func (o outlasting) wantFree(m *world.Member, key string) {
 	o.T.Helper()
 	l, err := m.Cluster().TryLock(o.Until(world.AfterLoss), key)
+	if errors.Is(err, distlock.ErrHeld) {
+		o.Fatalf("no other request explains a refusal: %v", err)
+	}
 	o.Succeeds(err)
 	o.Unlock(l)
 }
