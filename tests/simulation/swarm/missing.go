@@ -4,6 +4,7 @@ package swarm
 
 import (
 	"math/rand/v2"
+	"time"
 
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
@@ -80,10 +81,16 @@ func (s *Swarm) changeSearchPath(step swarmStep) {
 	s.StopForGood(r, true, func() {})
 }
 
-// awaitsLongNotice reports whether the first cluster must wait for the longest timeout that a
-// leader can choose, because nothing shows which one a deleted record had.
-func (s *Swarm) awaitsLongNotice() bool {
+// firstStartLimit returns how long the manual lets a first start take, or 0 if it needs no wait.
+// If the leader chooses the timeout, nothing shows which one a deleted record had.
+func (s *Swarm) firstStartLimit() time.Duration {
 	record := s.StoredRecord()
-	isMissing := record.IsNotice() || record.Timeout == 0
-	return isMissing && s.Plan.discovery == "" && s.Settings.LetsTheLeaderChoose()
+	if isMissing := record.IsNotice() || record.Timeout == 0; !isMissing || s.Plan.discovery != "" {
+		return 0
+	}
+	timeout := s.longest.witnessTimeout
+	if s.Settings.LetsTheLeaderChoose() {
+		timeout = world.LongWitnessTimeout
+	}
+	return timeout + s.longest.TTL + world.TakeoverSlack
 }

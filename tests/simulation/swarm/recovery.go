@@ -104,13 +104,11 @@ func (s *Swarm) awaitRisingFences(deadline time.Time) {
 
 // recoveryLimit returns how soon all processes must be able to lock after any mix of faults.
 func (s *Swarm) recoveryLimit() time.Duration {
-	if s.awaitsLongNotice() {
-		return world.LongWitnessTimeout + s.longest.TTL + world.TakeoverSlack
-	}
+	limit := s.longest.witnessTimeout + s.longest.TTL + world.TakeoverSlack
 	if !s.reliesOnWitness() || s.Durable {
-		return cmp.Or(s.Plan.demands.servedWithin, world.ServedWithin) + s.Plan.DNSLag
+		limit = cmp.Or(s.Plan.demands.servedWithin, world.ServedWithin)
 	}
-	return s.longest.witnessTimeout + s.longest.TTL + world.TakeoverSlack + s.Plan.DNSLag
+	return max(limit+s.Plan.DNSLag, s.firstStartLimit())
 }
 
 // awaitRecoveryLimit waits until all processes can lock, and returns those that miss recoveryLimit.
