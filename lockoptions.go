@@ -101,7 +101,8 @@ func TTL(d time.Duration) LockOption {
 // The lock also outlasts its cluster, as does a Cooldown. The next cluster restores it under a new
 // token, so guards and Adopt treat the old holder as stale, but Unlock, Cluster.Extend and Release
 // still work. If neither the witness record nor a surviving process names the key, a rival can get
-// it early, unless there is a witness and the rival asks for the same duration.
+// it early, unless there is a witness and the rival asks for the same duration. A lock that only
+// the record names also expires early if the next cluster's clock is more than a minute ahead.
 //
 // With a Witness and no DataDir, this has a price:
 //
@@ -117,10 +118,10 @@ func TTL(d time.Duration) LockOption {
 //   - A lock that was freed just before the failure can come back until it expires. So can one that
 //     another process freed after the holder's Done had closed. ForceUnlock frees it.
 //
-// The leader does not use the wall clock to measure d, so a clock step can't free the key early. It
-// is freed half a second late after a leader change, and up to 15s later per leader crash. Time
-// without a leader may not count. The same applies to Cooldown. Starting the timer takes a second
-// commit, which doubles Lock's latency.
+// A running cluster does not use the wall clock to measure d, so a clock step can't free the key
+// early. It is freed half a second late after a leader change, and up to 15s later per leader
+// crash. Time without a leader may not count. The same applies to Cooldown. Starting the timer
+// takes a second commit, which doubles Lock's latency.
 func Detached(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.detached = d
