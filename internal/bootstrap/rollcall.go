@@ -146,7 +146,7 @@ func (rc *rollCall) gatherAddresses() (rules.RollCall, map[string]gossip.Member)
 		Cluster: rc.identity.ClusterID(), Instance: rc.cfg.Instance, Voters: rc.cfg.Voters,
 		HasWitness: rc.cfg.Witness != nil, ReformConfirmed: rc.identity.isReformConfirmed(),
 		HasList: !rc.cfg.NoSeeds, AfterShutdown: rc.witness.LastSeen().HasEnded(),
-		Fresh: rc.cfg.NoSeeds || !listedAt.Before(rc.began), FailedLookups: listing.Unknown,
+		Fresh: rc.cfg.NoSeeds || !listedAt.Before(rc.began), FailedLookups: listing.Unknown, Unresolved: len(listing.Unknown) > 0,
 	}
 	// With a witness, the record shows whether a cluster is running, so a cached or partial result is
 	// good enough. Without one, only the list does.

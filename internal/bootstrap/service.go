@@ -219,10 +219,9 @@ func (dr *Driver) withoutUnrecognized(members []gossip.Member, roll rules.Roll) 
 func (dr *Driver) gatherNewcomer(roll rules.Roll) rules.Newcomer {
 	listed := slices.DeleteFunc(inFamily(dr.peers.ConfiguredAddresses(), dr.peers.Gossip.Advertised()), dr.isOwnAddr)
 	// Joining needs no complete list. A name that is missing on purpose must not slow down a rollout.
-	listing, _ := dr.peers.Listing()
 	n := rules.Newcomer{
 		Age: time.Since(dr.rollCall.began), Recorded: dr.witness.LastSeen().OwningCluster(), Listed: len(listed), Found: make(map[wire.UUID]int),
-		TriedAll: roll.Fresh && !roll.IsPending() && len(listing.Unknown) == 0,
+		TriedAll: roll.Fresh && !roll.IsPending() && !roll.Unresolved,
 	}
 	clusterAt := dr.peers.Gossip.ClustersByAddr()
 	for _, e := range roll.Entries {

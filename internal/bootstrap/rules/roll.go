@@ -47,6 +47,9 @@ type Roll struct {
 
 	Fresh  bool // the seed list was resolved after this roll call began
 	Listed bool // this process is in its own seed list
+	// Unresolved means that a lookup had no result when this roll call read the seed list, not even a
+	// cached one. The list may have grown since, by addresses that the roll call hasn't probed.
+	Unresolved bool
 	// Assumed means that this process isn't in its own seed list, but is presumably in the other
 	// processes' lists. We assume so if some seed process is missing from its own list too.
 	Assumed         bool

@@ -17,6 +17,7 @@ type RollCall struct {
 
 	Fresh         bool     // the seed list was resolved after this roll call began
 	FailedLookups []string // one error for each lookup that may have omitted processes
+	Unresolved    bool     // see Roll.Unresolved
 	LookupError   error    // the last seed lookup's error, or nil
 
 	Addresses []Address
@@ -46,7 +47,7 @@ type Gossip struct {
 // existing connections don't show what runs there.
 func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 	roll = Roll{
-		Fresh: c.Fresh, ReformConfirmed: c.ReformConfirmed, LookupError: c.LookupError,
+		Fresh: c.Fresh, Unresolved: c.Unresolved, ReformConfirmed: c.ReformConfirmed, LookupError: c.LookupError,
 		Voters: c.Voters, HasWitness: c.HasWitness, AfterShutdown: c.AfterShutdown,
 	}
 	for _, text := range c.FailedLookups {
