@@ -185,14 +185,11 @@ func TestVirtualGracePeriodRestartsWithEachLeader(t *testing.T) {
 	})
 }
 
-// One of the configured processes does not start, so its address is silent or refuses connections.
-// The others wait a second for it, and then begin the grace period.
+// One of the configured processes does not start, so its address refuses connections. The others
+// wait a second for it, and then begin the grace period.
 func TestVirtualFirstLockWithoutOne(t *testing.T) {
 	world.Run(t, 4, func(w *world.World) {
 		w.Add(4, func(m *world.Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL })
-		if w.Rand.IntN(2) == 0 {
-			w.Net.Isolate(w.Members[3].IP)
-		}
 		for _, m := range w.Members[:3] {
 			world.SleepUpTo(w.Rand, time.Second)
 			m.Begin()

@@ -134,7 +134,7 @@ func TestLongLogs(t *testing.T) {
 		})
 		d.during("m2 is killed. It held a lock.", func() []*world.Member {
 			order := w.LeaderFirst()
-			defer runtime.KeepAlive(order[2].Lock("m2's")) // or the log would call it forgotten
+			defer runtime.KeepAlive(order[2].Lock("sku-7")) // or the log would call it forgotten
 			order[2].Crash()
 			time.Sleep(time.Minute)
 			return order

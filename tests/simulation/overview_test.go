@@ -349,7 +349,7 @@ func TestVirtualOverviewAfterARestartShowsLocksAsUnknown(t *testing.T) {
 				restartSecondOfThree(w)
 				all[0].Start()
 				o := awaitOverview(all[0], 2*advice.GoneAfter,
-					"no-majority: .*last had only 1 voter", "gone: .*except detached ones.*doesn't know which locks are held")
+					"no-majority: .*last had only 1 voter", "gone: .*except some detached ones.*doesn't know which locks are held")
 				if o.Proven || !o.Stale.IsZero() {
 					w.Errorf("got %+v as of %v, want unknown locks", o.Now, o.Stale)
 				}
