@@ -60,7 +60,7 @@ func run(order func(distlock.Locker) http.Handler) {
 	}
 	flag.StringVar(&cfg.Name, "name", cfg.Name, "this shop's name in the cluster (default: hostname and port)")
 	flag.StringVar(&cfg.Zone, "zone", cfg.Zone, "this shop's zone; voters are spread across zones")
-	flag.StringVar(&cfg.Bind, "bind", cfg.Bind, "TCP and UDP listen address for cluster traffic (default: "+defaultBind+")")
+	flag.StringVar(&cfg.Bind, "bind", cfg.Bind, fmt.Sprintf("TCP and UDP listen address for cluster traffic (default %q)", defaultBind))
 	flag.StringVar(&cfg.DataDir, "data", cfg.DataDir, "directory for the lock log (default: in memory)")
 	flag.IntVar(&cfg.Expect, "expect", cfg.Expect, "number of shops required to bootstrap the cluster; 0 means 3, and 1 lets a shop run without peers")
 	flag.BoolVar(&cfg.Insecure, "insecure", cfg.Insecure, "allow an externally reachable -bind without DISTLOCK_SECRET (no authentication)")
