@@ -16,7 +16,8 @@ func (f facts) add(format string, args ...any) { f[fmt.Sprintf(format, args...)]
 
 // removed matches what is gone on purpose: a deprecated name, and the inputs of two findings that
 // processes sent each other. An older process that misses those inputs reports neither finding.
-var removed = regexp.MustCompile(`Stranger|^JSON of answer\.(Setup\.)?(Expect|Fixed|PartialList)\b`)
+var removed = regexp.MustCompile(`Stranger|^JSON of answer\.(Setup\.)?(Expect|Fixed|PartialList|MayVote|OneVoter|HasWitness|Seeds)\b|` +
+	`^JSON of answer\.(Entries|HasNames|HasPool|Processes) `) // the fields of Seeds
 
 // keptBy fails for each fact of the release that today lacks. known is a fact that every such
 // release has. Its absence shows that the test does not find the facts.
