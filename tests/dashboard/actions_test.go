@@ -68,17 +68,24 @@ func TestReformIsNotOfferedAgainWhileTheClusterForms(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := distlocktest.New(t, n, func(_ int, cfg *distlock.Config) { cfg.DataDir, cfg.Operator = t.TempDir(), anna })
 			time.Sleep(5 * time.Second)
-			c.Kill(1)
-			c.Kill(2)
+			leader := c.Leader()
+			var survivors []int // the leader, and whichever process is the standby
+			for i := range n {
+				if i != leader && c.Member(i).Status().Role == distlock.Voter {
+					c.Kill(i)
+				} else {
+					survivors = append(survivors, i)
+				}
+			}
 			time.Sleep(advice.GoneAfter + 10*time.Second)
-			act(t, c.Member(0), "reform", url.Values{"gone": overviewOf(t, c.Member(0)).Gone}.Encode())
+			act(t, c.Member(leader), "reform", url.Values{"gone": overviewOf(t, c.Member(leader)).Gone}.Encode())
 			for i := 0; i < 80 && !t.Failed(); i++ {
-				for _, survivor := range []int{0, 3}[:n-2] {
+				for _, survivor := range survivors {
 					wantAnswer(t, c.Member(survivor), "", `!distlock reform`, `!missing: `, `!with Reform`)
 				}
 				time.Sleep(250 * time.Millisecond)
 			}
-			wantAnswer(t, c.Member(0), "", `Locks are granted`)
+			wantAnswer(t, c.Member(leader), "", `Locks are granted`)
 		})
 	}
 }
