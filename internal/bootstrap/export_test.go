@@ -31,6 +31,9 @@ func (dr *Driver) ConfirmedOnly(members []gossip.Member, own wire.UUID) []gossip
 	return dr.confirmedOnly(members, own)
 }
 
+// Newcomer must run on the driver loop, while the process is looking for a cluster.
+func (dr *Driver) Newcomer(roll rules.Roll) rules.Newcomer { return dr.gatherNewcomer(roll) }
+
 func (dr *Driver) StartRaft(cluster wire.UUID, bootstrap bool, voters []wire.UUID) error {
 	return dr.startReplica(protocol.StartRaft{Cluster: cluster, Bootstrap: bootstrap, Voters: voters})
 }

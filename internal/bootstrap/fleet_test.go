@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/harness/nodetest"
 	"github.com/godistlock/distlock/internal/node"
@@ -40,6 +41,27 @@ func TestGossipOfAnotherClusterNeedsAConfirmation(t *testing.T) {
 			t.Error("a rumor counts before its confirmation")
 		}
 		nodetest.Await(t, n, "a true rumor counts", func() bool { return counts(present) })
+	})
+}
+
+// The process's own lookups succeed. That must not complete a roll call that has read an earlier
+// list, because a newcomer that has tried every address joins any cluster that contacts it.
+func TestALaterLookupDoesNotCompleteARollCall(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		cfg := nodetest.Config(t, "newcomer", nil)
+		cfg.Expect = 3
+		n := nodetest.Start(t, cfg)
+		time.Sleep(time.Second) // for the first lookup
+		for _, unresolved := range []bool{false, true} {
+			roll, _ := rules.RollCall{Fresh: true, Unresolved: unresolved}.Evaluate()
+			var got rules.Newcomer
+			if err := n.Driver.OnLoop(t.Context(), func() error { got = n.Driver.Newcomer(roll); return nil }); err != nil {
+				t.Fatal(err)
+			}
+			if want := !unresolved; got.TriedAll != want {
+				t.Errorf("Unresolved = %v: got TriedAll = %v, want %v", unresolved, got.TriedAll, want)
+			}
+		}
 	})
 }
 
