@@ -41,7 +41,7 @@ func (t Table) attemptPostgres(ctx context.Context, db *sql.DB, fn func(tx *sql.
 	defer cancel()
 	stop := base.NewSpawner().AfterDone(ctx, cancel)
 	defer stop()
-	tx, err := db.BeginTx(own, nil)
+	tx, err := db.BeginTx(withDeadlineOf{own, ctx}, nil)
 	if err == nil {
 		err = t.attempt(ctx, tx, func(tx *sql.Tx) error {
 			defer stop() // if that is too late, ctx is done, and run doesn't commit
@@ -53,6 +53,15 @@ func (t Table) attemptPostgres(ctx context.Context, db *sql.DB, fn func(tx *sql.
 	}
 	return err
 }
+
+// withDeadlineOf reports another context's deadline, but isn't cancelled by it. bun's pgdriver
+// ignores a cancellation, so only a deadline stops its wait for BEGIN.
+type withDeadlineOf struct {
+	context.Context
+	other context.Context
+}
+
+func (c withDeadlineOf) Deadline() (time.Time, bool) { return c.other.Deadline() }
 
 // errAborted stands in for the result of a function that panicked or called runtime.Goexit.
 var errAborted = errors.New("SQLGuard: the function did not return")

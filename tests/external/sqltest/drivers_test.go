@@ -65,8 +65,8 @@ func TestLibpqDriver(t *testing.T) {
 	checkDriver(t, onServer(distlock.Postgres, "postgres", server(t, "DISTLOCK_TEST_POSTGRES")))
 }
 
-func TestBunDriver(t *testing.T) {
-	dsn := server(t, "DISTLOCK_TEST_POSTGRES")
+// onBun returns the database of dsn with bun's pgdriver.
+func onBun(t *testing.T, dsn string) database {
 	config, err := pgx.ParseConfig(dsn)
 	if err != nil {
 		t.Fatal(err)
@@ -78,8 +78,10 @@ func TestBunDriver(t *testing.T) {
 		Path:     config.Database,
 		RawQuery: "sslmode=disable",
 	}
-	checkDriver(t, onServer(distlock.Postgres, "pg", address.String()))
+	return onServer(distlock.Postgres, "pg", address.String())
 }
+
+func TestBunDriver(t *testing.T) { checkDriver(t, onBun(t, server(t, "DISTLOCK_TEST_POSTGRES"))) }
 
 func TestDriversBehindPgBouncer(t *testing.T) {
 	dsn := server(t, "DISTLOCK_TEST_PGBOUNCER")

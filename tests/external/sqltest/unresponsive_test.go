@@ -108,3 +108,15 @@ func TestPgxfenceReturnsIfTheDatabaseStopsResponding(t *testing.T) {
 		})
 	}
 }
+
+// pgdriver ignores a cancellation, and only respects the deadline of a context.
+func TestTxKeepsItsDeadlineIfBeginHangsWithBun(t *testing.T) {
+	dsn := server(t, "DISTLOCK_TEST_POSTGRES")
+	direct, k := onBun(t, dsn), newLink(t, dsn)
+	g, l := direct.guard(t, direct.open(t)), lockOf(t, cluster(t), "a")
+	linked := onBun(t, k.dsn)
+	db := linked.openBy(t, linked.dsn(t, "")+"&read_timeout=1m")
+	hang{at: "BEGIN"}.check(t, k, func(ctx context.Context, _ func(error) error) error {
+		return g.Tx(ctx, db, l, nothing)
+	})
+}
