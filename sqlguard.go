@@ -226,7 +226,8 @@ func StaleIfNone(res sql.Result, err error) error {
 //
 // A Detached lock can outlive its Done channel, for example through [Cluster.Extend]. Tx then asks
 // the leader, and goes ahead if the lock is still there. If the leader doesn't respond within five
-// seconds, the error matches ErrStaleFence too.
+// seconds, the error matches ErrStaleFence too. A Cluster that has stopped can't ask, so finish the
+// work before Leave or Close.
 //
 // Tx blocks until the transaction finishes or ctx is done. It calls fn on the caller's goroutine
 // and waits for it, so fn must pass ctx to every statement, as in tx.ExecContext(ctx, …). Nothing
