@@ -94,3 +94,30 @@ func TestLockerStartsAHungJobAgainAfterAForceUnlockOfItsName(t *testing.T) {
 		f.wantStart("after ForceUnlock", nil)
 	})
 }
+
+// The job may still be running, but an operator has decided that it no longer matters.
+func TestLockerDoesNotReacquireARunLockThatWasForceUnlocked(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.startRun()
+		check(t, f.clusters[2].ForceUnlock(t.Context(), "report@run@gocron"))
+		time.Sleep(time.Minute)
+		if holders, err := f.clusters[2].Holders(t.Context(), "report@run@gocron"); len(holders) > 0 || err != nil {
+			t.Errorf("Holders() = %v, %v, want none", holders, err)
+		}
+	})
+}
+
+// The run has no scheduler, whose later ticks could keep other processes out by claiming the gap.
+func TestLockerRenewsARunAfterALostSession(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.startRun()
+		f.cluster.Cut(0)
+		time.Sleep(20 * time.Second)
+		f.cluster.Heal()
+		for range 20 { // each attempt takes an interval
+			f.wantStart("during the run", distlock.ErrHeld)
+		}
+	})
+}

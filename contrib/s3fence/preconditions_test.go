@@ -80,3 +80,30 @@ func TestOnlySoManyBucketsAreRemembered(t *testing.T) {
 		t.Errorf("got %d buckets, want at most %d", got, maxEnforced)
 	}
 }
+
+// A store that takes an identical request for a retry confirms it, although it enforces
+// preconditions.
+func TestTheRepeatedWriteDoesNotLookLikeARetry(t *testing.T) {
+	b, last := newBucket(), ""
+	idempotent := &intercepted{b, func(body []byte, etag string) error {
+		if string(body) == last {
+			return nil
+		}
+		last = string(body)
+		return b.Put(t.Context(), "k", body, etag)
+	}}
+	if err := Put(t.Context(), idempotent, "k", 7, nil); err != nil {
+		t.Errorf("Put() = %v, want nil", err)
+	}
+}
+
+func TestABucketThatIsNotComparableIsTestedEveryTime(t *testing.T) {
+	b := newBucket()
+	value := intercepted{b, func(body []byte, etag string) error { return b.Put(t.Context(), "k", body, etag) }}
+	for _, want := range []error{nil, nil, distlock.ErrInvalid} {
+		b.unconditional = want != nil
+		if err := Put(t.Context(), value, "k", 7, nil); !errors.Is(err, want) {
+			t.Errorf("Put() = %v, want %v", err, want)
+		}
+	}
+}

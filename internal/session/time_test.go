@@ -265,6 +265,7 @@ func TestPause(t *testing.T) {
 		},
 		"done":    func(m *Manager, _ *slowRenewals, g *Grant, n uint64) { _ = isClosed(g.Done()) },
 		"err":     func(m *Manager, _ *slowRenewals, g *Grant, n uint64) { _ = g.Err() },
+		"guard":   func(m *Manager, _ *slowRenewals, g *Grant, n uint64) { g.Standing() },
 		"ready":   func(m *Manager, _ *slowRenewals, _ *Grant, n uint64) { m.Ready() },
 		"release": func(m *Manager, _ *slowRenewals, g *Grant, n uint64) { g.Release(bg) },
 		"nobody":  func(m *Manager, _ *slowRenewals, _ *Grant, n uint64) { time.Sleep(m.ttl() / 20); synctest.Wait() },

@@ -82,3 +82,14 @@ func TestCreateTableChecksTheSchemaForARoleThatMayOnlyWriteRows(t *testing.T) {
 	exec(t, admin, "ALTER TABLE "+g.Table+" SET UNLOGGED")
 	wants(t, "CreateTable of an unlogged table", g.CreateTable(t.Context(), db), distlock.ErrInvalid)
 }
+
+func TestCreateTableChecksTheEngineInAnotherDatabase(t *testing.T) {
+	only(t, distlock.MySQL, func(t *testing.T, d database) {
+		db := d.open(t)
+		exec(t, db, "CREATE DATABASE distlock_other")
+		defer exec(t, db, "DROP DATABASE distlock_other")
+		g := distlock.SQLGuard{Dialect: d.dialect, Table: "distlock_other.fences"}
+		exec(t, db, "CREATE TABLE "+g.Table+" (`key` VARBINARY(255) PRIMARY KEY, "+otherColumns+") ENGINE=MyISAM")
+		cure(t, db, g, "no transactions")
+	})
+}

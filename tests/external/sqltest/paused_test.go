@@ -236,6 +236,9 @@ func TestTxWritesNothingUnderALockThatHasEnded(t *testing.T) {
 		for _, endAt := range []int{beforeTx, beforeRead, beforeCommit} {
 			l := lockOf(t, locks, c.name)
 			_, err := c.raise(l, func(moment int) {
+				if endAt == beforeTx && moment == beforeRead {
+					t.Errorf("%s: Tx called its function under a lock that had ended", c.name)
+				}
 				if moment == endAt {
 					wants(t, "Revoke", locks.Revoke(t.Context(), l.Key(), l.Fence()), nil)
 				}

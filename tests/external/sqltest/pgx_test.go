@@ -97,3 +97,19 @@ func TestPgxfenceAdmit(t *testing.T) {
 		}), context.Canceled)
 	})
 }
+
+// The commit doesn't get the caller's context, so the driver wouldn't notice that it is done.
+func TestPgxfenceDoesNotCommitAfterItsContextEnds(t *testing.T) {
+	d := onServer(distlock.Postgres, "pgx", server(t, "DISTLOCK_TEST_POSTGRES"))
+	db := d.open(t)
+	g, stock := pgxfence.Guard{Table: d.guard(t, db).Table}, stockOf(t, d, db)
+	ctx, cancel := context.WithCancel(t.Context())
+	wants(t, "Tx", g.Tx(ctx, d.pgxPool(t), lockOf(t, cluster(t), "a"), func(tx pgx.Tx) error {
+		defer cancel()
+		_, err := tx.Exec(ctx, "UPDATE "+stock+" SET n = 1")
+		return err
+	}), context.Canceled)
+	if n := number(t, db, "SELECT SUM(n) FROM "+stock); n != 0 {
+		t.Errorf("got %d writes, want 0", n)
+	}
+}
