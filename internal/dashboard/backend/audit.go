@@ -3,6 +3,7 @@ package backend
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"sync"
 
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
@@ -39,7 +40,7 @@ func mergeNotes(notes, more []diagnose.Note) []diagnose.Note {
 		return slices.ContainsFunc(notes, func(b diagnose.Note) bool { return a.At.Equal(b.At) && a.Member == b.Member && a.Text == b.Text })
 	})
 	all := slices.Concat(added, notes)
-	slices.SortStableFunc(all, func(a, b diagnose.Note) int { return b.At.Compare(a.At) })
+	sort.SliceStable(all, func(i, j int) bool { return all[i].At.After(all[j].At) })
 	return all
 }
 

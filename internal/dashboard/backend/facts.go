@@ -1,10 +1,10 @@
 package backend
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
+	"sort"
 	"sync"
 	"time"
 
@@ -220,7 +220,7 @@ func (b *Backend) queryServers(ctx context.Context, followers []gossip.Member) [
 			all = append(all, f)
 		}
 	})
-	slices.SortFunc(all, func(a, b serverFacts) int { return cmp.Compare(a.Member, b.Member) })
+	sort.Slice(all, func(i, j int) bool { return all[i].Member < all[j].Member })
 	return all
 }
 
@@ -349,7 +349,7 @@ func addMembers(v *diagnose.Facts, members []membership.Member) {
 		}
 	}
 	// Voters sort before standbys.
-	slices.SortStableFunc(v.Members, func(a, b diagnose.Member) int { return cmp.Compare(b.Role, a.Role) })
+	sort.SliceStable(v.Members, func(i, j int) bool { return v.Members[i].Role > v.Members[j].Role })
 	v.Clients.All = v.Clients.Alive + len(troubled)
 	v.Usage = append(v.Usage, diagnose.Usage{Used: len(v.Members) + v.Clients.Alive, Limit: filter.MaxMembers, What: "places for members", Name: "MaxMembers"})
 	clients := slices.Concat(troubled, alive)

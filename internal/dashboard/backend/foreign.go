@@ -3,6 +3,7 @@ package backend
 import (
 	"context"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -50,7 +51,7 @@ func (b *Backend) refreshConflicts() {
 func (b *Backend) probeForeignMembers(ctx context.Context, limit time.Duration) (wait func() []string) {
 	var probes base.WaitGroup
 	if seen := b.peers.Gossip.ForeignMembersSinceOpening(); len(seen) > 0 {
-		slices.SortStableFunc(seen, func(a, b gossip.Member) int { return b.Since.Compare(a.Since) })
+		sort.SliceStable(seen, func(i, j int) bool { return seen[i].Since.After(seen[j].Since) })
 		b.cfg.Spawner.GoIn(&probes, func() { // bounded by limit
 			confirmed := b.bootstrap.stillInTheirClusters(ctx, limit, seen[:min(len(seen), maxSampled)])
 			if ctx.Err() == nil { // a cancelled probe proves nothing

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sort"
 	"sync"
 	"time"
 
@@ -163,7 +164,7 @@ func (r *history) addTo(v *diagnose.Facts) {
 	v.Expired = r.expired.list()
 	v.Replaced = r.replaced
 	v.VotersSince = cmp.Or(r.votersSince, v.At)
-	slices.SortStableFunc(v.Events, func(a, b diagnose.Note) int { return a.At.Compare(b.At) })
+	sort.SliceStable(v.Events, func(i, j int) bool { return v.Events[i].At.Before(v.Events[j].At) })
 	slices.Reverse(v.Events)
 	h := &v.History
 	for _, s := range samples {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -37,7 +38,7 @@ func (b *Backend) LastKeys(ctx context.Context, q diagnose.KeyQuery) (known diag
 		key := cmp.Or(string(k.KeyBase64), k.Key)
 		return !strings.HasPrefix(key, q.Prefix) || key <= q.After
 	})
-	slices.SortFunc(known.Keys, func(a, b diagnose.Key) int { return cmp.Compare(a.Key, b.Key) })
+	sort.Slice(known.Keys, func(i, j int) bool { return known.Keys[i].Key < known.Keys[j].Key })
 	return known, err
 }
 
@@ -61,7 +62,7 @@ func (b *Backend) LastJobs(ctx context.Context) (known diagnose.KnownJobs, _ err
 	known.Stale = at
 	known.Partial = o.MoreJobs > 0
 	known.Jobs = slices.Clone(o.Jobs)
-	slices.SortFunc(known.Jobs, func(a, b diagnose.Job) int { return cmp.Compare(a.Key, b.Key) })
+	sort.Slice(known.Jobs, func(i, j int) bool { return known.Jobs[i].Key < known.Jobs[j].Key })
 	return known, err
 }
 

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"sort"
 	"sync"
 	"time"
 
@@ -156,8 +157,9 @@ func (l *ledger) sum(state *raftfsm.View, now time.Time) *diagnose.Reports {
 		keys.Add(l.hour[i].Keys...)
 		r.Usual = lowerKnown(r.Usual, l.hour[i].Usual)
 	}
-	slices.SortFunc(keys, func(a, b wire.KeyCalls) int {
-		return cmp.Or(cmp.Compare(b.Harm(), a.Harm()), bytes.Compare(a.Key, b.Key))
+	sort.Slice(keys, func(i, j int) bool {
+		a, b := keys[i], keys[j]
+		return cmp.Or(cmp.Compare(b.Harm(), a.Harm()), bytes.Compare(a.Key, b.Key)) < 0
 	})
 	for _, k := range keys {
 		l.markWatchedLocked(&k, state, now)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sort"
 	"sync"
 	"time"
 
@@ -49,7 +50,7 @@ func (b *Backend) probeOutage(ctx context.Context) advice.Outage {
 	reachesVoter := o.Answering > 1 || o.Answering == 1 && !b.isVoter()
 	o.Isolated = !reachesOthers && !reachesVoter
 	silent := slices.DeleteFunc(others, func(m gossip.Member) bool { return answering[targetOf(m)] || parts.Goodbyes.Has(m.Server) })
-	slices.SortFunc(silent, func(a, b gossip.Member) int { return cmp.Compare(a.Name, b.Name) })
+	sort.Slice(silent, func(i, j int) bool { return silent[i].Name < silent[j].Name })
 	for _, m := range silent {
 		if i := slices.IndexFunc(o.Missing, func(o advice.Missing) bool { return o.Name == m.Name }); i >= 0 {
 			o.Missing[i].Dead = false
@@ -125,7 +126,7 @@ func (b *Backend) outageOf(voters []gossip.Member, all int, answers func(gossip.
 			add(m, b.describeCandidate(m))
 		}
 	}
-	slices.SortFunc(o.Missing, func(a, b advice.Missing) int { return cmp.Compare(a.Name, b.Name) })
+	sort.Slice(o.Missing, func(i, j int) bool { return o.Missing[i].Name < o.Missing[j].Name })
 	return o
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -216,10 +217,12 @@ func (r *recorder) recordMembers(now time.Time) {
 			r.addMemberEvent(now, roleOf(old)+" ", []string{m.Name}, c)
 		}
 	}
-	byTextAndName := func(a, b change) int {
-		return cmp.Or(cmp.Compare(a.text, b.text), cmp.Compare(clients[a][0], clients[b][0]))
-	}
-	for _, c := range slices.SortedFunc(maps.Keys(clients), byTextAndName) {
+	changes := slices.Collect(maps.Keys(clients))
+	sort.Slice(changes, func(i, j int) bool {
+		a, b := changes[i], changes[j]
+		return cmp.Or(cmp.Compare(a.text, b.text), cmp.Compare(clients[a][0], clients[b][0])) < 0
+	})
+	for _, c := range changes {
 		r.addMemberEvent(now, "", clients[c], c)
 	}
 }

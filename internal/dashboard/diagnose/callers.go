@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"time"
@@ -115,7 +116,9 @@ func (r *Reports) AddLeaked(n int, oldest HeldKey) {
 	r.Forgotten += n
 	r.Unreachable = true
 	r.OldestForgotten = append(r.OldestForgotten, oldest)
-	slices.SortFunc(r.OldestForgotten, func(a, b HeldKey) int { return cmp.Compare(a.Holder.Fence, b.Holder.Fence) })
+	sort.Slice(r.OldestForgotten, func(i, j int) bool {
+		return r.OldestForgotten[i].Holder.Fence < r.OldestForgotten[j].Holder.Fence
+	})
 	r.OldestForgotten = r.OldestForgotten[:min(len(r.OldestForgotten), maxStuck)]
 }
 

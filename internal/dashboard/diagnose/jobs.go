@@ -1,9 +1,9 @@
 package diagnose
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -167,7 +167,7 @@ func (j *Job) MarkProblem() {
 // SetJobs stores the jobs in the overview, worst first, and counts those that don't fit. It
 // reorders the slice that it is given.
 func (v *Facts) SetJobs(all []Job) {
-	slices.SortStableFunc(all, func(a, b Job) int { return cmp.Compare(a.worst(), b.worst()) })
+	sort.SliceStable(all, func(i, j int) bool { return all[i].worst() < all[j].worst() })
 	v.Jobs = slices.Clone(all[:min(len(all), maxJobs)])
 	v.MoreJobs = max(len(all)-maxJobs, 0)
 	for i, j := range v.Jobs {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sort"
 	"strings"
 )
 
@@ -49,7 +50,10 @@ func LargestPrefixes(sizes iter.Seq2[string, int64]) (largest []Prefix) {
 			unexplained[shorter] -= n
 		}
 	}
-	slices.SortFunc(largest, func(a, b Prefix) int { return cmp.Or(b.Percent-a.Percent, strings.Compare(a.Text, b.Text)) })
+	sort.Slice(largest, func(i, j int) bool {
+		a, b := largest[i], largest[j]
+		return cmp.Or(b.Percent-a.Percent, strings.Compare(a.Text, b.Text)) < 0
+	})
 	return largest[:min(len(largest), maxPrefixes)]
 }
 

@@ -1,6 +1,6 @@
 package diagnose
 
-import "slices"
+import "sort"
 
 // Operators stop reading a dashboard after a few false alarms, so a finding's color depends on its
 // effect on callers, not on guesses about what the program intends:
@@ -50,7 +50,7 @@ func Diagnose(v Facts) Overview {
 	} {
 		check()
 	}
-	slices.SortStableFunc(v.Findings, func(a, b Finding) int { return b.Level.Severity() - a.Level.Severity() })
+	sort.SliceStable(v.Findings, func(i, j int) bool { return v.Findings[i].Level.Severity() > v.Findings[j].Level.Severity() })
 	return v.Overview
 }
 
