@@ -205,6 +205,9 @@ var finders = map[string]string{
 	"reform-covers-an-unnamed-address": "TestVirtualReformOnlyCoversTheNamedAddresses",
 	"empty-reform-file-confirms-all":   "TestVirtualAnEmptyReformFileConfirmsNobody",
 
+	"one-death-proves-all":         "TestVirtualOneSilentServerPreventsTheProofOfDeath",
+	"takeover-ignores-who-answers": "TestVirtualNobodyReplacesAClusterThatAnswers",
+
 	"leave-releases-held-locks":            "TestVirtualLeaveReleasesNoLockUnderRunningWork/deadline/Do",
 	"leave-drops-the-restore":              "TestLeavingLeaderLosesNoRestoredJob/granted",
 	"repeated-restore-overrides":           "TestDeposedLeaderRestoresNothingTwice/lost-session",

@@ -72,7 +72,7 @@ var breach = regexp.MustCompile(strings.Join([]string{
 	"a fence was given twice", `fence \d+ was asked for when`, "fence not above", "no order of the", "a tick ran twice",
 	"and stores entry", "on another server", "that its disk does not have", "Raft's latest snapshot ends",
 	"a lease outlasts the wait", "a takeover has come during a lease", "a complete record has lacked a server",
-	"a cluster that needs no lease", "a copy of the record is in use", "a wrong transition of the record",
+	"a cluster that needs no lease", "a copy of the record is in use", "a wrong transition of the record", `\d+ takeovers, want 0`,
 	"a beat has come without a commit", "Revoke has ended another grant", "Revoke has returned before", "a saved job is lost",
 	"the rule of docs/guarantees.md is broken",
 	"a timer ends late", "no fault explains that", "although docs/guarantees.md promises that",

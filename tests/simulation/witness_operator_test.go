@@ -81,7 +81,8 @@ func TestVirtualACopyOfAServiceTakesNoLock(t *testing.T) {
 	})
 }
 
-// The process with the copy cannot gossip with the cluster, and so never joins it. But it can dial.
+// The process with the copy is partitioned until its takeover is due. It has no time left to join
+// the cluster, so only the responses to its probe can stop it.
 func TestVirtualNobodyReplacesAClusterThatAnswers(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		s := w.deploy(3, withStore(w.store))
@@ -89,7 +90,7 @@ func TestVirtualNobodyReplacesAClusterThatAnswers(t *testing.T) {
 		s.change(withStore(copied.store))
 		next := s.startPod()
 		w.Net.Isolate(next.IP)
-		time.Sleep(world.DefaultTimeout - time.Second/10) // its next read is the one for the takeover
+		time.Sleep(world.DefaultTimeout + time.Second/10) // its probe is waiting for responses
 		w.Net.HealAll()
 		time.Sleep(world.DefaultTimeout)
 		copied.wantTakeovers(0)
