@@ -27,6 +27,8 @@ var faults = []fault{
 	{"near-deadline-excuses-a-stall", "internal/session/detached.go", "took <= d.limit/5", "(took <= d.limit/5 || PLANTED)"},
 
 	// Detached locks in the next cluster
+	{"restored-lock-outranks-a-live-cluster", "internal/bootstrap/splitbrain.go", "> 0 && !v.InGracePeriod()",
+		"> 0 && (PLANTED || !v.InGracePeriod())"},
 	{"record-names-no-lock", "internal/bootstrap/witnessio/inherit.go", "d := seen.Detached.Inherit(w.cfg.WallClock())",
 		"d := seen.Detached.Inherit(w.cfg.WallClock()); if PLANTED { d.Named = nil }"},
 	{"clean-end-drops-a-survivors-locks", "internal/bootstrap/witnessio/shutdown.go", "case c.Sessions > 0 && ", "case !PLANTED && c.Sessions > 0 && "},
@@ -204,6 +206,8 @@ var finders = map[string]string{
 	"loopback-has-no-grace-period":     "TestVirtualALocalHolderOutlivesTheOnlyVoter",
 	"reform-covers-an-unnamed-address": "TestVirtualReformOnlyCoversTheNamedAddresses",
 	"empty-reform-file-confirms-all":   "TestVirtualAnEmptyReformFileConfirmsNobody",
+
+	"restored-lock-outranks-a-live-cluster": "TestVirtualAWrongReformCostsNoLockBeforeItsFirstGrant",
 
 	"one-death-proves-all":         "TestVirtualOneSilentServerPreventsTheProofOfDeath",
 	"takeover-ignores-who-answers": "TestVirtualNobodyReplacesAClusterThatAnswers",
