@@ -121,12 +121,15 @@ func (m *Manager) useLink(link wire.Link, s *sink, failedAttempts int) {
 		if session == 0 {
 			continue // the new session is already lost
 		}
-		if err := m.restate(m.createTimeout(s, failedAttempts)); err != nil {
-			m.cfg.Logger.Debug("cannot restate the detached locks", "error", err)
-			return
-		}
+		// Invariant: nothing can fail between creating a session and Attach, which ties the session to
+		// the link's cluster. Otherwise we could take its ID into the next cluster, where it belongs to
+		// another process.
 		if err := link.Attach(session); err != nil {
 			m.cfg.Logger.Debug("the link to the leader failed", "error", err)
+			return
+		}
+		if err := m.restate(m.createTimeout(s, failedAttempts)); err != nil {
+			m.cfg.Logger.Debug("cannot restate the detached locks", "error", err)
 			return
 		}
 		m.attach(link, session)

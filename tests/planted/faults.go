@@ -29,6 +29,8 @@ var faults = []fault{
 	// Detached locks in the next cluster
 	{"restored-lock-outranks-a-live-cluster", "internal/bootstrap/splitbrain.go", "> 0 && !v.InGracePeriod()",
 		"> 0 && (PLANTED || !v.InGracePeriod())"},
+	{"session-outlives-its-cluster", "internal/session/connect.go", "if err := link.Attach(session); err != nil {",
+		"if PLANTED && m.restate(m.createTimeout(s, failedAttempts)) != nil { return }; if err := link.Attach(session); err != nil {"},
 	{"record-names-no-lock", "internal/bootstrap/witnessio/inherit.go", "d := seen.Detached.Inherit(w.cfg.WallClock())",
 		"d := seen.Detached.Inherit(w.cfg.WallClock()); if PLANTED { d.Named = nil }"},
 	{"clean-end-drops-a-survivors-locks", "internal/bootstrap/witnessio/shutdown.go", "case c.Sessions > 0 && ", "case !PLANTED && c.Sessions > 0 && "},
@@ -208,6 +210,7 @@ var finders = map[string]string{
 	"empty-reform-file-confirms-all":   "TestVirtualAnEmptyReformFileConfirmsNobody",
 
 	"restored-lock-outranks-a-live-cluster": "TestVirtualAWrongReformCostsNoLockBeforeItsFirstGrant",
+	"session-outlives-its-cluster":          "TestVirtualAWrongReformCostsNoLockBeforeItsFirstGrant",
 
 	"one-death-proves-all":         "TestVirtualOneSilentServerPreventsTheProofOfDeath",
 	"takeover-ignores-who-answers": "TestVirtualNobodyReplacesAClusterThatAnswers",
