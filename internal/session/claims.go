@@ -16,9 +16,9 @@ import (
 // remembers its own, as claims, and restates them whenever it gets a new session. The leader
 // ignores them unless its cluster is in the grace period.
 //
-// Invariant: the claims are restated before the session is attached, and include the locks whose
-// release is still pending. That release then finds a stand-in to remove, and the leader knows that
-// other reports of the lock are out of date (see leader/restore.go).
+// Invariant: the claims are restated before the session sends any request, and include the locks
+// whose release is still pending. That release then finds a stand-in to remove, and the leader
+// knows that other reports of the lock are out of date (see leader/restore.go).
 
 // Successor is what the Manager needs from the leader so that locks outlast their cluster.
 type Successor interface {
