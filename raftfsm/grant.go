@@ -24,7 +24,9 @@ const (
 // were reused, a guard couldn't distinguish a stale holder from its successor.
 func (m *machine) nextFence(r *request) {
 	m.fence++
-	m.grants++
+	if r.isCounted() {
+		m.grants++
+	}
 	r.state = granted
 	r.fence = m.fence
 	r.since = m.wall
@@ -88,7 +90,9 @@ func (m *machine) grant(r *request) {
 // blocked. Otherwise they are offered to their waiters before the current log entry finishes
 // applying.
 func (m *machine) drop(r *request, why cause, count *uint64) {
-	*count++
+	if r.isCounted() {
+		*count++
+	}
 	if r.revoked {
 		m.res.Revoked = append(m.res.Revoked, r.fence)
 	}

@@ -92,6 +92,20 @@ func TestOnlyTheOriginalHandleFindsAStandIn(t *testing.T) {
 	}
 }
 
+func TestAStandInOnlyCountsAsAGrantOnceItIsExtended(t *testing.T) {
+	for extensions, want := range []uint64{0, 1, 1} {
+		f, apply := inGracePeriod()
+		apply(Restore{Locks: []wire.Restored{report("k", wire.Exclusive, 7, 10), report("k", wire.Exclusive, 7, 90)}})
+		for range extensions {
+			apply(Extend{Handle: oldHandle(7), Time: 5})
+		}
+		apply(Ops{Session: 1, Ops: []wire.Op{{Kind: wire.OpForce, Seq: 1, Key: "k"}}})
+		if c := f.View().Counters(); c.Holders != 0 || c.Grants != want || c.Releases != want {
+			t.Errorf("after %d extensions: got %+v, want no holder, %d grants and as many releases", extensions, c, want)
+		}
+	}
+}
+
 func TestPreviewLeavesTheStateAlone(t *testing.T) {
 	f, _ := inGracePeriod()
 	before := snapshotOf(t, f.View())
@@ -123,6 +137,9 @@ func TestRandomRestoresLeaveAValidState(t *testing.T) {
 			got, want := fmt.Sprint(f.m.outlasting.Len(), allOutlasting(f)), fmt.Sprint(loaded.m.outlasting.Len(), allOutlasting(loaded))
 			if got != want {
 				t.Fatalf("seed %d, step %d: the index has %s, want %s", seed, seq, got, want)
+			}
+			if c := f.View().Counters(); c.Releases+c.Expirations > c.Grants {
+				t.Fatalf("seed %d, step %d: more grants have ended than were made: %+v", seed, seq, c)
 			}
 		}
 	}

@@ -107,6 +107,9 @@ func (m *machine) extend(c Extend) Reply {
 	case !r.isDetached():
 		return Reply{Code: wire.CodeInvalid}
 	}
+	if !r.isCounted() {
+		m.grants++
+	}
 	r = m.replaceTimer(r, timer{expiresAt: m.elapsed + c.Time, armed: m.index, revision: r.extras.timer.revision, byHandle: true})
 	m.reportArmed(r)
 	return Reply{}

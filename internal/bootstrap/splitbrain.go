@@ -35,10 +35,8 @@ func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.S
 	if !v.Open() || v.Dissolved() {
 		return rules.Summary{}, errNoCluster
 	}
-	// Restored locks count as grants, but during the grace period no caller has received one.
-	hasGranted := v.Counters().Grants > 0 && !v.InGracePeriod()
 	own := rules.Summary{
-		Cluster: v.Cluster(), Granted: hasGranted, Predecessors: v.Predecessors(), Durable: v.Durable(),
+		Cluster: v.Cluster(), Granted: v.Counters().Grants > 0, Predecessors: v.Predecessors(), Durable: v.Durable(),
 		Bootstrapped: v.Bootstrapped(), LastFence: v.Counters().LastFence,
 		Leader: gr.identity.ServerID(), Peer: wire.Peer{Name: gr.cfg.Name, Addr: gr.cfg.Addr},
 		Leased:   v.Witnessed() && gr.witness.Lease.Left(v.Cluster()) > 0,

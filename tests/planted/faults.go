@@ -27,8 +27,8 @@ var faults = []fault{
 	{"near-deadline-excuses-a-stall", "internal/session/detached.go", "took <= d.limit/5", "(took <= d.limit/5 || PLANTED)"},
 
 	// Detached locks in the next cluster
-	{"restored-lock-outranks-a-live-cluster", "internal/bootstrap/splitbrain.go", "> 0 && !v.InGracePeriod()",
-		"> 0 && (PLANTED || !v.InGracePeriod())"},
+	{"restored-lock-outranks-a-live-cluster", "raftfsm/restore.go", "return !r.isStandIn() ||", "return PLANTED || !r.isStandIn() ||"},
+	{"extension-is-no-grant", "raftfsm/timers.go", "if !r.isCounted() {", "if !PLANTED && !r.isCounted() {"},
 	{"session-outlives-its-cluster", "internal/session/connect.go", "if err := link.Attach(session); err != nil {",
 		"if PLANTED && m.restate(m.createTimeout(s, failedAttempts)) != nil { return }; if err := link.Attach(session); err != nil {"},
 	{"record-names-no-lock", "internal/bootstrap/witnessio/inherit.go", "d := seen.Detached.Inherit(w.cfg.WallClock())",
@@ -210,6 +210,7 @@ var finders = map[string]string{
 	"empty-reform-file-confirms-all":   "TestVirtualAnEmptyReformFileConfirmsNobody",
 
 	"restored-lock-outranks-a-live-cluster": "TestVirtualAWrongReformCostsNoLockBeforeItsFirstGrant",
+	"extension-is-no-grant":                 "TestVirtualAnExtensionOutlastsAWrongReform",
 	"session-outlives-its-cluster":          "TestVirtualAWrongReformCostsNoLockBeforeItsFirstGrant",
 
 	"one-death-proves-all":         "TestVirtualOneSilentServerPreventsTheProofOfDeath",

@@ -458,34 +458,6 @@ func TestVirtualRestartAfterAWrongReform(t *testing.T) {
 	})
 }
 
-// The new cluster has restored a detached lock, but it has granted nothing. So it must yield to the
-// majority's cluster, whose locks are in use.
-func TestVirtualAWrongReformCostsNoLockBeforeItsFirstGrant(t *testing.T) {
-	world.Run(t, 3, func(w *world.World) {
-		w.Add(3, func(m *world.Member) { m.Config.SessionTTL = 30 * time.Second })
-		w.StartVoters(3)
-		order := w.LeaderFirst()
-		wrong := order[2]
-		detached, err := wrong.Cluster().Lock(w.Until(time.Minute), "detached", distlock.Detached(time.Hour))
-		w.Succeeds(err)
-		held := order[1].Lock("held")
-
-		w.Net.Isolate(wrong.IP)
-		time.Sleep(10 * time.Second)
-		w.Succeeds(wrong.Cluster().Reform(w.Until(10 * time.Second)))
-		w.Within(20*time.Second, "the new cluster restores the lock", func() bool {
-			term := wrong.Node().Term()
-			return term != nil && term.View().HasStandIn(uint64(detached.Fence()))
-		})
-		w.Net.HealAll()
-		time.Sleep(time.Minute)
-		if err := held.Err(); err != nil {
-			w.Errorf("a lock is lost, and no fault explains that, because the new cluster had granted none: %v", err)
-		}
-		w.Succeeds(wrong.Cluster().CheckFence(w.Until(time.Minute), "detached", detached.Fence()))
-	})
-}
-
 // restart stops members and starts them again, all at once or one after the other.
 func restart(w *world.World, members []*world.Member, atOnce bool) {
 	if atOnce {

@@ -1,0 +1,75 @@
+package simulation_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+// wrongReform is a voter that was reformed behind a partition, while the majority kept running.
+type wrongReform struct {
+	*world.Member
+	detached *distlock.Lock // the voter's own lock, which its new cluster has restored
+	held     *distlock.Lock // a lock of the majority
+}
+
+func reformWrongly(w *world.World) wrongReform {
+	w.Add(3, func(m *world.Member) { m.Config.SessionTTL = 30 * time.Second })
+	w.StartVoters(3)
+	order := w.LeaderFirst()
+	wrong := order[2]
+	detached, err := wrong.Cluster().Lock(w.Until(time.Minute), "detached", distlock.Detached(time.Hour))
+	w.Succeeds(err)
+	held := order[1].Lock("held")
+
+	w.Net.Isolate(wrong.IP)
+	time.Sleep(10 * time.Second)
+	w.Succeeds(wrong.Cluster().Reform(w.Until(10 * time.Second)))
+	w.Within(20*time.Second, "the new cluster restores the lock", func() bool {
+		term := wrong.Node().Term()
+		return term != nil && term.View().HasStandIn(uint64(detached.Fence()))
+	})
+	return wrongReform{wrong, detached, held}
+}
+
+// wantToYield heals the partition, and checks that the majority's cluster keeps its locks.
+func (r wrongReform) wantToYield() {
+	w := r.World
+	w.Net.HealAll()
+	time.Sleep(time.Minute)
+	if err := r.held.Err(); err != nil {
+		w.Errorf("a lock is lost, and no fault explains that, because the new cluster had granted none: %v", err)
+	}
+	w.Succeeds(r.Cluster().CheckFence(w.Until(time.Minute), "detached", r.detached.Fence()))
+}
+
+// The new cluster has restored a detached lock, but it has granted nothing. So it must yield to the
+// majority's cluster, whose locks are in use.
+func TestVirtualAWrongReformCostsNoLockBeforeItsFirstGrant(t *testing.T) {
+	world.Run(t, 3, func(w *world.World) { reformWrongly(w).wantToYield() })
+}
+
+func TestVirtualAWrongReformCostsNoLockWhileItsClusterIsIdle(t *testing.T) {
+	world.Run(t, 3, func(w *world.World) {
+		r := reformWrongly(w)
+		w.Succeeds(r.Cluster().WaitReady(w.Until(2 * time.Minute)))
+		r.wantToYield()
+	})
+}
+
+// The majority's cluster would free the key at the old expiry, and the holder couldn't notice.
+func TestVirtualAnExtensionOutlastsAWrongReform(t *testing.T) {
+	world.Run(t, 3, func(w *world.World) {
+		r := reformWrongly(w)
+		w.Succeeds(r.Cluster().Extend(w.Until(10*time.Second), r.detached.Handle(), 2*time.Hour))
+		w.Net.HealAll()
+		time.Sleep(time.Minute)
+		holders, err := r.Cluster().Holders(w.Until(time.Minute), "detached")
+		w.Succeeds(err)
+		if len(holders) != 1 || holders[0].ExpiresIn < 2*time.Hour-2*time.Minute {
+			w.Errorf("an acknowledged grant is lost: got the holders %+v, want one that is extended to 2h", holders)
+		}
+	})
+}
