@@ -1,6 +1,9 @@
 package node
 
 import (
+	"context"
+
+	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -35,4 +38,8 @@ func (n *Node) ConnsInUse() (count int) {
 		}
 	}
 	return count
+}
+
+func (n *Node) HandleRestate(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
+	return n.handleRestate(ctx, term, body)
 }

@@ -77,6 +77,9 @@ func (n *Node) handleRestate(ctx context.Context, term *leader.Term, body []byte
 	if err != nil && !errors.Is(err, leader.ErrOldServer) {
 		return nil, err
 	}
+	if term.View().Dissolved() { // the report may still be in time for the next cluster
+		return nil, errors.New("the cluster has dissolved")
+	}
 	w := wire.NewWriter()
 	w.Bool(inTime)
 	return w.Bytes(), nil
