@@ -2,6 +2,7 @@ package distlock
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -26,6 +27,8 @@ func (l *Lock) checkHeld(ctx context.Context) error {
 		return errNotExclusive(l)
 	case standing.Ended == nil:
 		return nil
+	case errors.Is(standing.Ended, ErrClosed):
+		return fmt.Errorf("%w: this process no longer holds the lock on %q (%w); finish the work before Leave or Close", ErrStaleFence, l.Key(), standing.Ended)
 	case standing.MayRemain && l.cluster.table != nil: // distlocktest.NewLocker has only a session
 		remains, err := l.remainsDetached(ctx)
 		if err != nil {

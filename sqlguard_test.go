@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/sqlfence"
@@ -314,6 +315,23 @@ func TestTxValidatesArguments(t *testing.T) {
 	if err := good.Tx(ctx, db, lock, fn); err == nil || errors.Is(err, ErrInvalid) {
 		t.Errorf("Tx() with valid arguments = %v, want the database's error", err)
 	}
+}
+
+func TestTxAfterLeaveNamesTheRemedy(t *testing.T) {
+	ctx := t.Context()
+	c, err := Join(Config{Bind: "127.0.0.1:0"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	lock, err := c.Lock(ctx, "k", Detached(time.Hour))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Leave(ctx); err != nil {
+		t.Fatal(err)
+	}
+	fixture.WantError(t, "the check in Tx", lock.checkHeld(ctx), ErrStaleFence, "finish the work before Leave or Close")
 }
 
 // The other defects are tested on real servers.
