@@ -36,7 +36,7 @@ func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.S
 		return rules.Summary{}, errNoCluster
 	}
 	own := rules.Summary{
-		Cluster: v.Cluster(), Granted: v.Counters().Grants > 0, Predecessors: v.Predecessors(), Durable: v.Durable(),
+		Cluster: v.Cluster(), Granted: hasGranted(v, other.Cluster), Predecessors: v.Predecessors(), Durable: v.Durable(),
 		Bootstrapped: v.Bootstrapped(), LastFence: v.Counters().LastFence,
 		Leader: gr.identity.ServerID(), Peer: wire.Peer{Name: gr.cfg.Name, Addr: gr.cfg.Addr},
 		Leased:   v.Witnessed() && gr.witness.Lease.Left(v.Cluster()) > 0,
@@ -50,6 +50,14 @@ func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.S
 		own.Evidence = max(own.Evidence, rules.NewlyListed)
 	}
 	return own, nil
+}
+
+// hasGranted reports whether v's cluster counts as having granted a lock when it meets other. A
+// restored lock only counts if other may never learn of it. A predecessor has the original, and
+// during the grace period the survivors would offer the lock again.
+func hasGranted(v *raftfsm.View, other wire.UUID) bool {
+	mayLoseRestored := v.Counters().Holders > 0 && !v.InGracePeriod() && !slices.Contains(v.Predecessors(), other)
+	return v.Counters().Grants > 0 || mayLoseRestored
 }
 
 // tryResolveWithOneOf picks one of the addresses at random and starts split-brain resolution with

@@ -28,6 +28,7 @@ var faults = []fault{
 
 	// Detached locks in the next cluster
 	{"restored-lock-outranks-a-live-cluster", "raftfsm/restore.go", "return !r.isStandIn() ||", "return PLANTED || !r.isStandIn() ||"},
+	{"empty-cluster-outranks-restored-locks", "internal/bootstrap/splitbrain.go", "|| mayLoseRestored", "|| !PLANTED && mayLoseRestored"},
 	{"extension-is-no-grant", "raftfsm/timers.go", "if !r.isCounted() {", "if !PLANTED && !r.isCounted() {"},
 	{"session-outlives-its-cluster", "internal/session/connect.go", "if err := link.Attach(session); err != nil {",
 		"if PLANTED && m.restate(m.createTimeout(s, failedAttempts)) != nil { return }; if err := link.Attach(session); err != nil {"},
@@ -210,6 +211,7 @@ var finders = map[string]string{
 	"empty-reform-file-confirms-all":   "TestVirtualAnEmptyReformFileConfirmsNobody",
 
 	"restored-lock-outranks-a-live-cluster": "TestVirtualAWrongReformCostsNoLockBeforeItsFirstGrant",
+	"empty-cluster-outranks-restored-locks": "TestVirtualRestoredLocksOutrankAnEmptyCluster",
 	"extension-is-no-grant":                 "TestVirtualAnExtensionOutlastsAWrongReform",
 	"session-outlives-its-cluster":          "TestVirtualAWrongReformCostsNoLockBeforeItsFirstGrant",
 

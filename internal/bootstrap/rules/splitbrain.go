@@ -31,7 +31,7 @@ type Summary struct {
 	// CannotEnd means that the leader runs release v0.1.0, which predates split-brain resolution. This
 	// field is never sent.
 	CannotEnd    bool
-	Granted      bool        // the cluster has granted a lock, or extended a restored one
+	Granted      bool        // the cluster has granted a lock, or has a restored one to lose
 	Predecessors []wire.UUID // the terminated clusters that this cluster's founders belonged to
 	Durable      bool
 	Bootstrapped int64 // when the cluster was bootstrapped, in µs since 1970

@@ -1,6 +1,9 @@
 package simulation_test
 
 import (
+	"context"
+	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -70,6 +73,45 @@ func TestVirtualAnExtensionOutlastsAWrongReform(t *testing.T) {
 		w.Succeeds(err)
 		if len(holders) != 1 || holders[0].ExpiresIn < 2*time.Hour-2*time.Minute {
 			w.Errorf("an acknowledged grant is lost: got the holders %+v, want one that is extended to 2h", holders)
+		}
+	})
+}
+
+// A stray process has never granted a lock, and its cluster is the older one.
+func TestVirtualRestoredLocksOutrankAnEmptyCluster(t *testing.T) {
+	world.Run(t, 3, func(w *world.World) {
+		w.Add(3, world.Restarts)
+		w.StartVoters(3)
+		order := w.LeaderFirst()
+		restarted, holder := order[:2], order[2]
+		stray := w.NewMember()
+		var listsAll atomic.Bool
+		stray.Config.Expect, stray.Config.Peers = 1, nil
+		stray.Config.Discover = func(context.Context) ([]string, error) {
+			if listsAll.Load() {
+				return w.Peers, nil
+			}
+			return []string{stray.Config.Bind}, nil
+		}
+		stray.Start()
+		w.Succeeds(stray.Cluster().WaitReady(w.Until(time.Minute)))
+		_, err := holder.Cluster().Lock(w.Until(time.Minute), "detached", distlock.Detached(time.Hour))
+		w.Succeeds(err)
+
+		for _, m := range restarted {
+			m.Crash()
+		}
+		time.Sleep(time.Second)
+		for _, m := range restarted {
+			m.Start()
+		}
+		time.Sleep(30 * time.Second)
+		w.Succeeds(holder.Cluster().WaitReady(w.Until(time.Minute)))
+
+		listsAll.Store(true)
+		time.Sleep(2 * time.Minute)
+		if _, err := stray.Cluster().TryLock(w.Until(time.Minute), "detached"); !errors.Is(err, distlock.ErrHeld) {
+			w.Errorf("a reserved key was granted early: TryLock() = %v, want ErrHeld", err)
 		}
 	})
 }
