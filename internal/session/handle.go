@@ -18,10 +18,10 @@ import (
 // During a grace period, Release waits for a grant that it doesn't find, which may yet be restored.
 func (m *Manager) Release(ctx context.Context, h wire.Handle) error {
 	err := m.releaseOnce(ctx, h)
-	if !errors.Is(err, base.ErrNotHeld) || m.cfg.Successor == nil {
+	if !errors.Is(err, base.ErrNotHeld) {
 		return err
 	}
-	waited, waitErr := m.cfg.Successor.AwaitGrants(ctx)
+	waited, waitErr := m.AwaitRestore(ctx)
 	switch {
 	case waitErr != nil:
 		return fmt.Errorf("release the grant with fence %d: %w", h.Fence, waitErr)
@@ -29,6 +29,15 @@ func (m *Manager) Release(ctx context.Context, h wire.Handle) error {
 		return m.releaseOnce(ctx, h)
 	}
 	return err
+}
+
+// AwaitRestore blocks until the cluster can restore no more locks, and reports whether it had to
+// wait. If so, a caller that didn't find a lock must look again.
+func (m *Manager) AwaitRestore(ctx context.Context) (waited bool, _ error) {
+	if m.cfg.Successor == nil {
+		return false, nil
+	}
+	return m.cfg.Successor.AwaitGrants(ctx)
 }
 
 func (m *Manager) releaseOnce(ctx context.Context, h wire.Handle) error {

@@ -29,6 +29,7 @@ var faults = []fault{
 	// Detached locks in the next cluster
 	{"restored-lock-outranks-a-live-cluster", "raftfsm/restore.go", "return !r.isStandIn() ||", "return PLANTED || !r.isStandIn() ||"},
 	{"empty-cluster-outranks-restored-locks", "internal/bootstrap/splitbrain.go", "|| mayLoseRestored", "|| !PLANTED && mayLoseRestored"},
+	{"read-misses-a-restored-lock", "inspect.go", "if err != nil || !isFree(v) {", "if PLANTED || err != nil || !isFree(v) {"},
 	{"extension-is-no-grant", "raftfsm/timers.go", "if !r.isCounted() {", "if !PLANTED && !r.isCounted() {"},
 	{"session-outlives-its-cluster", "internal/session/connect.go", "if err := link.Attach(session); err != nil {",
 		"if PLANTED && m.restate(m.createTimeout(s, failedAttempts)) != nil { return }; if err := link.Attach(session); err != nil {"},
@@ -212,6 +213,7 @@ var finders = map[string]string{
 
 	"restored-lock-outranks-a-live-cluster": "TestVirtualAWrongReformCostsNoLockBeforeItsFirstGrant",
 	"empty-cluster-outranks-restored-locks": "TestVirtualRestoredLocksOutrankAnEmptyCluster",
+	"read-misses-a-restored-lock":           "TestVirtualAReadWaitsForALockThatMayBeRestored/Holders",
 	"extension-is-no-grant":                 "TestVirtualAnExtensionOutlastsAWrongReform",
 	"session-outlives-its-cluster":          "TestVirtualAWrongReformCostsNoLockBeforeItsFirstGrant",
 

@@ -399,3 +399,34 @@ func TestVirtualAnExtendWaitsThroughATakeover(t *testing.T) {
 		})
 	}
 }
+
+// A read that blocks during the outage reaches the new cluster before the lock has been restored.
+func TestVirtualAReadWaitsForALockThatMayBeRestored(t *testing.T) {
+	for name, read := range map[string]func(context.Context, *distlock.Cluster) ([]distlock.Holder, error){
+		"Holders": func(ctx context.Context, c *distlock.Cluster) ([]distlock.Holder, error) {
+			return c.Holders(ctx, "freeze")
+		},
+		"Inspect": func(ctx context.Context, c *distlock.Cluster) ([]distlock.Holder, error) {
+			info, err := c.Inspect(ctx, "freeze")
+			return info.Holders, err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			world.Run(t, 3, func(w *world.World) {
+				w.Add(3)
+				w.StartVoters(3)
+				order := w.LeaderFirst()
+				survivor := order[2].Cluster()
+				_, err := survivor.Lock(w.Until(time.Minute), "freeze", distlock.Detached(time.Hour))
+				w.Succeeds(err)
+				order[0].Crash()
+				order[1].Crash()
+				time.Sleep(10 * time.Second)
+				w.Succeeds(survivor.Reform(w.Until(10 * time.Second)))
+				if holders, err := read(w.Until(time.Minute), survivor); len(holders) != 1 || err != nil {
+					w.Errorf("an acknowledged grant is lost: got the holders %v and the error %v, want one holder", holders, err)
+				}
+			})
+		})
+	}
+}
