@@ -26,9 +26,9 @@ func standInOrigin(fence uint64) wire.Origin { return wire.Origin{Session: earli
 
 func (r *request) isStandIn() bool { return r.origin().Session == earlierCluster }
 
-// isCounted reports whether the totals include r. A stand-in only counts as a grant once it has been
-// extended, because until then this cluster has promised nothing to any caller. The totals help to
-// decide which cluster survives a split brain (see hasGranted in package bootstrap).
+// isCounted reports whether the totals include r. A stand-in only counts as a grant once it has
+// been extended, because until then this cluster has promised nothing to any caller. The totals
+// help to decide which cluster survives a split brain (see hasGranted in package bootstrap).
 func (r *request) isCounted() bool { return !r.isStandIn() || r.extras.timer.byHandle }
 
 // standInFor returns the stand-in for the grant identified by h, or nil.
