@@ -121,30 +121,29 @@ func cancelAgainstGrant(t *testing.T, rounds int) {
 	for n := range callers {
 		wg.Go(func() {
 			rng := rand.New(rand.NewPCG(seed, uint64(n)))
-			cancels := make(chan context.CancelFunc)
-			defer close(cancels)
-			wg.Go(func() { // ends when cancels is closed
-				rng := rand.New(rand.NewPCG(seed, uint64(n+callers)))
-				for cancel := range cancels {
-					for range rng.IntN(8) {
+			// How long a grant takes depends on the scheduler. The longest delay of a cancel therefore
+			// follows the results, which keeps the two in a race.
+			maxYields := 8
+			for range rounds / callers {
+				ctx, cancel := context.WithCancel(bg)
+				key, yields := fmt.Sprint("k", rng.IntN(keys)), rng.IntN(maxYields)
+				wg.Go(func() {
+					for range yields {
 						runtime.Gosched()
 					}
 					cancel()
-				}
-			})
-			for range rounds / callers {
-				ctx, cancel := context.WithCancel(bg)
-				key := fmt.Sprint("k", rng.IntN(keys))
-				cancels <- cancel
+				})
 				g, err := members[rng.IntN(2)].Acquire(ctx, key, false)
 				if err != nil {
 					if !errors.Is(err, context.Canceled) {
 						t.Errorf("got error %v, want context.Canceled", err)
 					}
 					lost.Add(1)
+					maxYields = min(maxYields+maxYields/8, 4096)
 					continue
 				}
 				won.Add(1)
+				maxYields = max(8, maxYields/2)
 				mu.Lock()
 				if g.Fence() <= latest[key] {
 					t.Errorf("fence %d of %s after %d", g.Fence(), key, latest[key])
