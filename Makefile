@@ -129,7 +129,7 @@ fencing-cost:
 
 ### Releases (docs/contributing/releasing.md)
 
-## Regenerate the dashboard screenshots in docs. Needs Node.js 20 and Debian's
+## Regenerate the dashboard screenshots in docs. Needs Node.js 26 and Debian's
 ## chromium, fonts-inter and pngquant.
 screenshots:
 	cd tests/browser && npm ci --ignore-scripts && node pictures.js
