@@ -49,8 +49,8 @@ jobs:
             ~/.cache/go-build
           key: go-${{ matrix.step }}-${{ hashFiles('**/go.sum') }}
           restore-keys: go-${{ matrix.step }}-
-      - name: Install micromamba, which provides the Kubernetes API server, Valkey and the oldest Go
-        if: matrix.step == 'apiserver' || matrix.step == 'external' || matrix.step == 'oldest-go'
+      - name: Install micromamba, which provides the Kubernetes API server, Valkey and Node.js
+        if: matrix.step == 'apiserver' || matrix.step == 'external' || matrix.step == 'page'
         uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
@@ -75,7 +75,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-go@v7
         with:
-          go-version: "1.26.x"
+          go-version: "1.27.x"
       - run: go test ./...
   passed: # the one check that a protected branch must require
     needs: step

@@ -1,8 +1,8 @@
 module github.com/godistlock/distlock/contrib/gocronlock
 
-go 1.25.0
+go 1.27.0
 
-toolchain go1.25.14
+toolchain go1.27.5
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2

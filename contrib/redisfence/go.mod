@@ -1,8 +1,8 @@
 module github.com/godistlock/distlock/contrib/redisfence
 
-go 1.25.0
+go 1.27.0
 
-toolchain go1.25.14
+toolchain go1.27.5
 
 require github.com/godistlock/distlock v0.0.0-20270105141854-363137929167
 

@@ -161,7 +161,7 @@ func (tr *tree) adapters() []string {
 // workspace returns the environment in which the go command builds the modules in dirs. They get
 // the library of tr, and its adapters unless dirs has others.
 func (tr *tree) workspace(t *testing.T, dirs ...string) []string {
-	work := fmt.Sprintf("go 1.26.0\nreplace %s => %q\n", library, tr.dir)
+	work := fmt.Sprintf("go 1.27.0\nreplace %s => %q\n", library, tr.dir)
 	sums := read(tr.dir, "go.sum") // go would ask the checksum database for these
 	for _, dir := range dirs {
 		work += fmt.Sprintf("use %q\n", dir)

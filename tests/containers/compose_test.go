@@ -82,7 +82,7 @@ func TestComposeKeepsItsSecretAndDashboardPrivate(t *testing.T) {
 	}
 	c.run("git check-ignore .env")
 	c.run(`docker build --file - ../.. <<-END
-		FROM golang:1.26
+		FROM golang:1.27
 		COPY examples/compose /compose
 		RUN test -e /compose/compose.yaml && test ! -e /compose/.env
 	END`)

@@ -49,7 +49,7 @@ func newProject(t *testing.T, env []string, imports ...string) project {
 		fmt.Fprintf(&lines, "\t_ %q\n", name)
 	}
 	p := project{t, t.TempDir(), slices.Concat(env, []string{"GOWORK=off"})}
-	write(t, "module example.com/user\n\ngo 1.25.0\n", p.dir, "go.mod")
+	write(t, "module example.com/user\n\ngo 1.27.0\n", p.dir, "go.mod")
 	write(t, fmt.Sprintf(program, &lines), p.dir, "main.go")
 	return p
 }

@@ -18,10 +18,10 @@ func newSmallRepository(t *testing.T) smallRepository {
 	write(t, read(root, ".ci/release"), r.dir, ".ci/release")
 	write(t, "#!/bin/sh -e\ntest $DISTLOCK_RELEASE\necho CI runs $*\n", r.dir, ".ci/run")
 	write(t, "## v0.2.0\n| v0.1.0 |\n", r.dir, "CHANGELOG.md")
-	write(t, "module "+library+"\ngo 1.25.0\n", r.dir, "go.mod")
+	write(t, "module "+library+"\ngo 1.27.0\n", r.dir, "go.mod")
 	write(t, "package distlock\n", r.dir, "library.go")
 	for _, module := range []string{"contrib/a", "cmd/b", "tests/c"} {
-		write(t, "module "+library+"/"+module+"\ngo 1.25.0\nrequire "+library+" v0.1.0\n", r.dir, module, "go.mod")
+		write(t, "module "+library+"/"+module+"\ngo 1.27.0\nrequire "+library+" v0.1.0\n", r.dir, module, "go.mod")
 		write(t, "", r.dir, module, "go.sum")
 		write(t, "package p\nimport _ \""+library+"\"\n", r.dir, module, "p.go")
 	}

@@ -1,5 +1,5 @@
 # From the repository root: docker build -t shop -f contrib/kubewitness/example/Dockerfile .
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 COPY *.go ./

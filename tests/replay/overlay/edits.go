@@ -2,7 +2,7 @@ package overlay
 
 // Release is the Go release that the edits were written for. They also apply to the other patch
 // releases of its version.
-const Release = "go1.26.8"
+const Release = "go1.27.5"
 
 // edits connect Go's source with the files in _goroot. The keys are package directories.
 var edits = map[string][]edit{
@@ -27,12 +27,17 @@ var edits = map[string][]edit{
 		field{"hchan", "replayOrder uintptr"},
 		prologue{"hchan.sortkey", "if true { return replayChannelOrder(c) }"},
 		redirect{"timer.maybeAdd", "cheaprand", "replayTimerOrder"},
-		prologue{"alginit", "if true { replayFixHashes(); return }"},
 		// A mutex changes its order of waiters when one has waited for a millisecond.
 		prologue{"internal_sync_nanotime", "if bubble := getg().bubble; bubble != nil { return bubble.now }"},
 	},
 	"internal/runtime/maps": {
+		prologue{"AlgInit", "if true { replayFixHashes(); return }"},
 		redirectMethod{"Hasher", "replayHash"},
+		// These functions bypass the map's Hasher, and their keys can be pointers.
+		redirect{"runtime_mapaccess2_fast64", "memHash64Fallback", "replayHasher{typ}.hash64"},
+		redirect{"runtime_mapassign_fast64ptr", "memHash64Fallback", "replayHasher{typ}.hash64"},
+		redirect{"runtime_mapaccess2_fast32", "memHash32Fallback", "replayHasher{typ}.hash32"},
+		redirect{"runtime_mapassign_fast32ptr", "memHash32Fallback", "replayHasher{typ}.hash32"},
 	},
 	"sync": {
 		prologue{"Mutex.Lock", "replaySwitch()"}, // RWMutex.Lock begins with this call

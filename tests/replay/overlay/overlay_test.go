@@ -8,9 +8,9 @@ import (
 )
 
 func TestUnknownVersionsAreRefused(t *testing.T) {
-	for _, version := range []string{"go1.25.14", "go1.27.3", "devel +abcdef"} {
+	for _, version := range []string{"go1.26.8", "go1.28.0", "devel +abcdef"} {
 		_, err := Write(Toolchain{GOVERSION: version}, t.TempDir())
-		if err == nil || !strings.Contains(err.Error(), "does not know the source of "+version+": it is not go1.26") {
+		if err == nil || !strings.Contains(err.Error(), "does not know the source of "+version+": it is not go1.27") {
 			t.Errorf("%s: got error %v, want one that names the unsupported and supported versions", version, err)
 		}
 	}

@@ -8,15 +8,6 @@ import (
 	"unsafe"
 )
 
-// replayFixHashes selects the portable hash function with constant keys, so that a run does not
-// depend on the processor's features.
-func replayFixHashes() {
-	var keys replayStream
-	for i := range hashkey {
-		hashkey[i] = uintptr(keys.next())
-	}
-}
-
 //go:linkname replayHash internal/runtime/maps.replayHash
 func replayHash(t *abi.MapType, key unsafe.Pointer, seed uintptr) uintptr {
 	if !t.Key.Pointers() || t.Key.Kind() == abi.String {
