@@ -122,8 +122,7 @@ var contextCalls = map[string]func(context.Context, contextScene) error{
 
 func TestEveryCallWithAContextIsChecked(t *testing.T) {
 	for _, typ := range []reflect.Type{reflect.TypeFor[*distlock.Cluster](), reflect.TypeFor[*distlock.Lock]()} {
-		for i := range typ.NumMethod() {
-			m := typ.Method(i)
+		for m := range typ.Methods() {
 			name := typ.Elem().Name() + "." + m.Name
 			takesContext := m.Type.NumIn() > 1 && m.Type.In(1) == reflect.TypeFor[context.Context]()
 			if takesContext && contextCalls[name] == nil && !keepsContext[name] {

@@ -23,8 +23,8 @@ func TestEachMethodOfAMockedLockNamesNewLocker(t *testing.T) {
 		for i := range value.NumMethod() {
 			method := value.Method(i)
 			var args []reflect.Value
-			for j := range method.Type().NumIn() {
-				args = append(args, reflect.Zero(method.Type().In(j)))
+			for in := range method.Type().Ins() {
+				args = append(args, reflect.Zero(in))
 			}
 			got := panicOf(func() { method.Call(args) })
 			if !strings.Contains(got, "distlocktest.NewLocker") {

@@ -79,10 +79,8 @@ func (m *machine) confirmFounder(c ConfirmFounder) Reply {
 		return Reply{}
 	}
 	m.clock = max(m.clock, min(c.Clock, maxClock))
-	for _, s := range m.founders {
-		if s == c.Server {
-			return Reply{}
-		}
+	if slices.Contains(m.founders, c.Server) {
+		return Reply{}
 	}
 	m.founders = append(m.founders[:len(m.founders):len(m.founders)], c.Server)
 	m.addPredecessors(c.Predecessors)

@@ -157,7 +157,7 @@ func (m *machine) checkFree() {
 func (m *machine) pids(name string) (pids []int) {
 	text, err := os.ReadFile(filepath.Join(m.dir, name))
 	must(m.T, err)
-	for _, word := range strings.Fields(string(text)) {
+	for word := range strings.FieldsSeq(string(text)) {
 		pid, err := strconv.Atoi(word)
 		must(m.T, err)
 		pids = append(pids, pid)

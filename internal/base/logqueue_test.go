@@ -175,7 +175,7 @@ func TestAsyncConformsToSlog(t *testing.T) {
 // parseLines parses one line of a TextHandler. Dots in keys separate groups.
 func parseLines(line string) map[string]any {
 	top := map[string]any{}
-	for _, field := range strings.Fields(line) {
+	for field := range strings.FieldsSeq(line) {
 		key, value, _ := strings.Cut(field, "=")
 		m := top
 		for {

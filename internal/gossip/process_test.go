@@ -280,7 +280,7 @@ func TestCloseLeavesNoGoroutine(t *testing.T) {
 	mine := func() string {
 		buf := make([]byte, 1<<20)
 		var all []string
-		for _, stack := range strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
+		for stack := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
 			if strings.Contains(stack, "memberlist") && !strings.Contains(stack, "testing.tRunner") {
 				all = append(all, stack)
 			}

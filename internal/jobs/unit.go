@@ -196,10 +196,9 @@ func (u *unit) run(parent context.Context, l Lock, tick time.Time, job func(cont
 	u.running.Store(l, cancel)
 	defer u.running.Delete(l)
 	err = u.call(ctx, u.lockKey, job)
-	var rejected *rejectedError
 	// A run that was cancelled because a guard rejected its token has failed, unlike other cancelled
 	// runs.
-	if errors.As(context.Cause(ctx), &rejected) {
+	if rejected, ok := errors.AsType[*rejectedError](context.Cause(ctx)); ok {
 		return outcome{err: rejected.with(err), cause: u.cause(parent), called: true, rejected: true}, nil
 	}
 	return outcome{err: err, cause: u.cause(ctx), ended: ctx.Err(), called: true}, nil

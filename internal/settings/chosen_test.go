@@ -17,13 +17,13 @@ func machineOn(list *string) discovery.Machine {
 		if *list == "unknown" {
 			return nil, errors.New("too many open files")
 		}
-		for _, text := range strings.Fields(*list + " 127.0.0.1/8") {
+		for text := range strings.FieldsSeq(*list + " 127.0.0.1/8") {
 			all = append(all, netip.MustParsePrefix(text).Addr())
 		}
 		return all, nil
 	}
 	route := func(to netip.Addr) (netip.Addr, error) {
-		for _, text := range strings.Fields(*list) {
+		for text := range strings.FieldsSeq(*list) {
 			if network := netip.MustParsePrefix(text); network.Contains(to) {
 				return network.Addr(), nil
 			}

@@ -77,7 +77,7 @@ func TestRunningAloneMustBeExplicit(t *testing.T) {
 func TestNetworkInPlaceOfAHost(t *testing.T) {
 	m := office
 	m.Interfaces = func() (all []netip.Addr, _ error) {
-		for _, ip := range strings.Fields("127.0.0.1 ::ffff:10.0.0.7 10.77.0.2 10.77.0.2 fd00::7 fe80::1") {
+		for ip := range strings.FieldsSeq("127.0.0.1 ::ffff:10.0.0.7 10.77.0.2 10.77.0.2 fd00::7 fe80::1") {
 			all = append(all, netip.MustParseAddr(ip))
 		}
 		return all, nil

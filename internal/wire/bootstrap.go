@@ -1,5 +1,7 @@
 package wire
 
+import "slices"
+
 // Limits on bootstrap messages.
 const (
 	MaxSpecVoters = 7       // servers in the initial Raft configuration
@@ -26,12 +28,7 @@ func (c ClusterSpec) IsZero() bool { return c.Cluster.IsZero() }
 
 // Has reports whether server is one of the initial voters.
 func (c ClusterSpec) Has(server UUID) bool {
-	for _, v := range c.Voters {
-		if v == server {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(c.Voters, server)
 }
 
 // Encode appends the encoding of c to w.

@@ -370,7 +370,7 @@ func (ms *members) attackerStreams(t *testing.T) (n int) {
 // countLabelled counts the running goroutines that this test started.
 func countLabelled(t *testing.T) (n int) {
 	for _, stack := range labelled(t) {
-		for _, line := range strings.Split(stack, "\n") {
+		for line := range strings.SplitSeq(stack, "\n") {
 			if count, _, ok := strings.Cut(line, " @ "); ok {
 				one, _ := strconv.Atoi(count)
 				n += one

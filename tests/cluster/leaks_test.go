@@ -67,7 +67,7 @@ func labelled(t *testing.T) []string {
 		t.Fatal(err)
 	}
 	var found []string
-	for _, stack := range strings.Split(b.String(), "\n\n") {
+	for stack := range strings.SplitSeq(b.String(), "\n\n") {
 		if strings.Contains(stack, fmt.Sprintf("%q:%q", "test", t.Name())) {
 			found = append(found, stack)
 		}

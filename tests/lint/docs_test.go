@@ -18,7 +18,7 @@ func TestHazardsNameTheirTests(t *testing.T) {
 	last := 0 // number of the previous row
 	named := regexp.MustCompile("`([^` ]+) ((?:Test|Fuzz)\\w+)`")
 	tests := make(map[string]string) // the test files of each directory, in one text
-	for _, line := range strings.Split(string(page), "\n") {
+	for line := range strings.SplitSeq(string(page), "\n") {
 		if row := regexp.MustCompile(`^\| (\d+) \|`).FindStringSubmatch(line); row != nil {
 			number, _ := strconv.Atoi(row[1])
 			linted := strings.Contains(line, "forbidigo")

@@ -158,10 +158,8 @@ func (m *Machine) configuration(invited []Process) []wire.UUID {
 	var voters []wire.UUID
 	placed := false
 	add := func(server wire.UUID) {
-		for _, v := range voters {
-			if v == server {
-				return // a restarted process can appear twice with the same server ID
-			}
+		if slices.Contains(voters, server) {
+			return // a restarted process can appear twice with the same server ID
 		}
 		voters = append(voters, server)
 	}

@@ -106,8 +106,7 @@ func TestStoreKeepsAContiguousLog(t *testing.T) {
 		}
 		refused := func(what string, err error, first, last uint64) {
 			t.Helper()
-			var r *RefusedError
-			if !errors.As(err, &r) {
+			if _, ok := errors.AsType[*RefusedError](err); !ok {
 				t.Fatalf("%s: %v, want a refusal", what, err)
 			}
 			wantLog(t, s, first, last, 1)

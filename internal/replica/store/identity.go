@@ -90,8 +90,7 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 		return Identity{}, false, dirError(dir, err)
 	}
 	id, err = decodeIdentity(p)
-	var newer *newerError
-	if errors.As(err, &newer) {
+	if _, ok := errors.AsType[*newerError](err); ok {
 		return Identity{}, false, dirError(dir, err)
 	} else if err != nil {
 		return Identity{}, false, fmt.Errorf("DataDir %q: file %q is corrupt (%w): %s", dir, identityFile, err, moveAway)

@@ -62,8 +62,7 @@ func readBounded(path string) ([]byte, error) {
 
 // withoutPath removes the path from err, because ReadPeersFile adds it.
 func withoutPath(err error) error {
-	var pe *os.PathError
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*os.PathError](err); ok {
 		return pe.Err
 	}
 	return err

@@ -19,7 +19,7 @@ import (
 //     that P first, it moves to the back of the P's local queue, and waits for at most the
 //     run-queue latency.
 //
-// This describes runtime/proc.go in Go 1.26, and only performance depends on it. A lock request or
+// This describes runtime/proc.go in Go 1.27, and only performance depends on it. A lock request or
 // renewal waits for the network four times: at the leader, at a follower, at the leader again, and
 // at the caller. Up to two more waits can precede these, because Raft keeps only one request in
 // flight per follower. After a leader is killed, it takes 17 such waits to complete the first

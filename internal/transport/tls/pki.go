@@ -97,13 +97,7 @@ type remoteKey struct {
 	wait func() (end func())
 }
 
-// Sign is the method that crypto/tls calls in Go 1.25.
-func (k remoteKey) Sign(rand io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
-	defer k.wait()()
-	return k.Signer.Sign(rand, digest, opts)
-}
-
-// SignMessage implements crypto.MessageSigner, which crypto/tls prefers as of Go 1.26.
+// SignMessage implements crypto.MessageSigner, which crypto/tls calls instead of Sign.
 func (k remoteKey) SignMessage(rand io.Reader, message []byte, opts crypto.SignerOpts) ([]byte, error) {
 	defer k.wait()()
 	return crypto.SignMessage(k.Signer, rand, message, opts)
