@@ -237,7 +237,8 @@ func (ps *Peers) dialRelay(ctx context.Context, via, server wire.UUID) route {
 
 // relayHelps reports whether a relay might reach a server after a direct dial failed with err.
 func relayHelps(err error) bool {
-	if refused, ok := errors.AsType[*mux.RefusedError](err); ok { // if the server has moved, a relay may know its new address
+	// If the server has moved, a relay may know its new address.
+	if refused, ok := errors.AsType[*mux.RefusedError](err); ok {
 		return refused.Welcome.Refusal == wire.RefusedTarget
 	}
 	// A relay can't help if the server is overloaded: it would have no time for that connection.
