@@ -53,7 +53,7 @@ func parseURL(address string) (*url.URL, error) {
 	}
 	base, err := url.Parse(address)
 	if err != nil || base.Host == "" {
-		return nil, fail(exitWrongURL, "URL is malformed, possibly due to an unescaped special character; %s", checkURL)
+		return nil, fail(exitWrongURL, "URL is malformed, possibly due to an unescaped special character or an IPv6 address without brackets; %s", checkURL)
 	}
 	return base, nil
 }

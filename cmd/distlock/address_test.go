@@ -108,3 +108,12 @@ func testTopAdvisesCommandsThatWork(t *testing.T) {
 		}
 	}
 }
+
+func TestAnIPv6AddressNeedsBrackets(t *testing.T) {
+	if _, err := parseURL("fd00::1:8080"); !strings.Contains(fmt.Sprint(err), "without brackets") {
+		t.Errorf("got error %v, want one that names the cause", err)
+	}
+	if _, err := parseURL("[fd00::1]:8080"); err != nil {
+		t.Error(err)
+	}
+}
