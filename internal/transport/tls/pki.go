@@ -57,6 +57,7 @@ func FromTLS(given *tls.Config, secrets []string) (*Credentials, error) {
 // accepting.
 func (p *pki) config() *tls.Config {
 	g := p.given
+	//nolint:staticcheck // Rand is deprecated, but crypto/tls still uses it, and Config.TLS lists it
 	return &tls.Config{Certificates: g.Certificates, Rand: g.Rand, CurvePreferences: g.CurvePreferences, KeyLogWriter: g.KeyLogWriter}
 }
 
