@@ -421,11 +421,11 @@ func (j *checker) witness() {
 
 func (j *checker) containerPorts() {
 	for _, protocol := range []corev1.Protocol{corev1.ProtocolTCP, corev1.ProtocolUDP} {
-		if !j.listens(intstr.FromInt(j.command.port("bind")), protocol) {
+		if !j.listens(intstr.FromInt32(int32(j.command.port("bind"))), protocol) {
 			j.fault("-bind=%s: no container port for %s", j.command["bind"], protocol)
 		}
 	}
-	if !j.listens(intstr.FromInt(j.command.port("http")), corev1.ProtocolTCP) {
+	if !j.listens(intstr.FromInt32(int32(j.command.port("http"))), corev1.ProtocolTCP) {
 		j.fault("-http=%s: no container port", j.command["http"])
 	}
 }
