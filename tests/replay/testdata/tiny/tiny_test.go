@@ -58,12 +58,14 @@ func TestChance(t *testing.T) {
 		for range 20 {
 			ctx, cancel := context.WithCancel(context.Background())
 			keys, names := map[key]int{}, map[string]int{}
+			pointers := map[*time.Timer]int{} // the runtime has separate functions for such keys
 			var all sync.WaitGroup
 			timers := make([]*time.Timer, 50)
 			for i := range timers {
 				timers[i] = time.NewTimer(5 * time.Second)
 				keys[key{new(int), netip.MustParseAddrPort("10.0.0.1:1"), new(string)}] = i
 				names[fmt.Sprint(i)] = i
+				pointers[timers[i]] = i
 				child, cancelChild := context.WithCancel(ctx)
 				all.Go(func() {
 					defer cancelChild()
@@ -98,6 +100,12 @@ func TestChance(t *testing.T) {
 			}
 			for name := range names {
 				note(name)
+			}
+			for timer, i := range pointers {
+				if found, ok := pointers[timer]; !ok || found != i {
+					panic("a map has lost a pointer key")
+				}
+				note(i)
 			}
 		}
 	})
