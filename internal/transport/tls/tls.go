@@ -232,7 +232,7 @@ func (c *Credentials) config(conf *tls.Config, self Subject) (*tls.Config, error
 
 // defaultCurves returns only cheap key exchanges, because the dialer picks one and may be an
 // attacker. P-521, for example, costs five times as much as these. Under GODEBUG=fips140=only it
-// returns just P-256, because that mode forbids X25519.
+// returns just P-256, because that mode forbids X25519, and every default list includes P-256.
 func defaultCurves() []tls.CurveID {
 	if _, err := ecdh.X25519().NewPublicKey(make([]byte, 32)); err != nil {
 		return []tls.CurveID{tls.CurveP256}
