@@ -5,7 +5,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -23,16 +22,13 @@ func TestAPI(t *testing.T) {
 				continue
 			}
 			for _, change := range apidiff.Changes(pkg, today[name]).Changes {
-				if !change.Compatible && !removedDeprecation.MatchString(change.Message) {
+				if !change.Compatible {
 					t.Errorf("%s: %s", pkg.Name(), change.Message)
 				}
 			}
 		}
 	})
 }
-
-// removedDeprecation matches apidiff's messages about the names that the release deprecates.
-var removedDeprecation = regexp.MustCompile(`^(\(\*Cluster\)\.(Backup|Restore)|Status\.Strangers|Stranger): removed$`)
 
 // Adapters import internal packages of the library, and users can update the library alone. The
 // comment of each name that they use says "Frozen".

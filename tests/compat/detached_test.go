@@ -6,17 +6,13 @@ import (
 )
 
 // The only voter crashes in the middle of an update or a rollback, while a client holds a detached
-// lock. The lock is restored if the next leader has today's build, and either the record or the
-// holder reports it. Any other combination must still grant locks.
+// lock. Whichever build takes over must restore it.
 func TestDetachedLockThroughATakeoverDuringUpdate(t *testing.T) {
 	mixedWithLatest(t, func(t *testing.T, release *tree) {
-		for _, c := range []struct {
-			before, after, holder *tree
-			isRestored            bool
-		}{
-			{working, working, release, true},
-			{release, working, working, true},
-			{working, release, working, false},
+		for _, c := range []struct{ before, after, holder *tree }{
+			{working, working, release},
+			{release, working, working},
+			{working, release, working},
 		} {
 			t.Run(c.before.name+" to "+c.after.name+", held by "+c.holder.name, func(t *testing.T) {
 				t.Parallel()
@@ -28,16 +24,12 @@ func TestDetachedLockThroughATakeoverDuringUpdate(t *testing.T) {
 				start(t, c.before, voter)
 				start(t, c.holder, holder)
 				holder.lock("key=k&detached=1h")
-				beat := w.record().Beat // the release's Lock doesn't wait for the record
-				voter.await("a heartbeat", func() bool { return w.record().Beat > beat+1 })
 
 				voter.kill()
 				start(t, c.after, voter)
 				voter.lock("key=next")
 				holder.lock("key=other&detached=1s")
-				if a := voter.try("trylock", "key=k"); c.isRestored && a.status == http.StatusOK {
-					t.Error("a rival got the key, want it to stay locked")
-				}
+				voter.wantHeld("k")
 			})
 		}
 	})

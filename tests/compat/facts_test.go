@@ -3,7 +3,6 @@ package compat
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"testing"
 )
@@ -14,11 +13,6 @@ type facts map[string]bool
 
 func (f facts) add(format string, args ...any) { f[fmt.Sprintf(format, args...)] = true }
 
-// removed matches what is gone on purpose: a deprecated name, and the inputs of two findings that
-// processes sent each other. An older process that misses those inputs reports neither finding.
-var removed = regexp.MustCompile(`Stranger|^JSON of answer\.(Setup\.)?(Expect|Fixed|PartialList|MayVote|OneVoter|HasWitness|Seeds)\b|` +
-	`^JSON of answer\.(Entries|HasNames|HasPool|Processes) `) // the fields of Seeds
-
 // keptBy fails for each fact of the release that today lacks. known is a fact that every such
 // release has. Its absence shows that the test does not find the facts.
 func (f facts) keptBy(t *testing.T, today facts, known string) {
@@ -28,7 +22,7 @@ func (f facts) keptBy(t *testing.T, today facts, known string) {
 		t.Fatalf("the test does not find %q in the release, only %q", known, all)
 	}
 	for _, fact := range all {
-		if !today[fact] && !removed.MatchString(fact) {
+		if !today[fact] {
 			t.Errorf("the working tree has lost: %s", fact)
 		}
 	}

@@ -63,6 +63,12 @@ func (s *stock) use(m *member) {
 		m.call("release", s.Grants[name].query(), nil)
 	}
 	m.wantHeld(s.Prefix + "cools")
+	s.wantFree(m)
+}
+
+// wantFree checks that the keys without a cooldown are granted again, with higher tokens.
+func (s *stock) wantFree(m *member) {
+	m.t.Helper()
 	for _, key := range []string{"adopted", "plain", "shared", "semaphore", "left", "right"} {
 		var next grant
 		m.call("trylock", "key="+s.Prefix+key, &next)
@@ -73,4 +79,19 @@ func (s *stock) use(m *member) {
 			}
 		}
 	}
+}
+
+// useRestored is like use for a later cluster, which has restored the stock under new tokens.
+// Nobody can adopt such a lock, but its handle still releases it.
+func (s *stock) useRestored(m *member) {
+	m.t.Helper()
+	m.lock("key=free") // until the grace period is over, no key is granted anyway
+	for _, key := range []string{"plain", "adopted", "shared", "left", "right", "cooling", "cools", "semaphore&limit=3&weight=2"} {
+		m.wantHeld(s.Prefix + key)
+	}
+	for _, name := range []string{"plain", "adopted", "reader", "reader 2", "units", "pair", "cools"} {
+		m.call("release", s.Grants[name].query(), nil)
+	}
+	m.wantHeld(s.Prefix + "cools")
+	s.wantFree(m)
 }

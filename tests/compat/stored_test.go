@@ -25,6 +25,11 @@ import (
 //	record-ended.json    the record after a clean end, with saved jobs; v0.2.0 has none
 //	record-crashed.json  the last heartbeat of a killed cluster, with a failed job and crash counts;
 //	                     from v1.0.0-rc.3 on
+//	record-detached.json the last heartbeat of a killed cluster in memory, which names its detached
+//	                     locks; this and the next two from v1.0.0-rc.8 on
+//	restored.tar.gz      two copies of the voter that has restored those locks, in log format 4, each
+//	                     with its record: "log" has no snapshot, and "snapshot" has the locks in one
+//	record-notice.json   a notice
 //	told.json            what the release has told its callers
 //	fences.json          the contents of each store after the release has stored fences in it
 //
@@ -36,6 +41,7 @@ var storeRelease = flag.String("store", "", "a release that writes its directory
 var (
 	storedVoters = []string{"127.0.0.1:3990", "127.0.0.1:3991", "127.0.0.1:3992"}
 	storedMemory = []string{"127.0.0.1:3993"} // the records in recordsDir have the next two
+	storedHeir   = []string{"127.0.0.1:3996"} // the voter in restored.tar.gz
 )
 
 type told struct {
@@ -48,6 +54,8 @@ type told struct {
 	SavedRetry pendingRetry   // likewise
 
 	Ended []string // keys whose locks Extend has ended; from v0.4.0 on
+
+	InRecord *stock // in record-detached.json and restored.tar.gz
 }
 
 // TestStoredData builds no release. The subtests of one kind run one at a time, because they have
@@ -74,6 +82,9 @@ func TestStoredData(t *testing.T) {
 	check("takeover", takeRecordOver, (*tree).hasWitness)
 	check("saved jobs", restoreSavedJobs, since("e7b3aaa7"))
 	check("crash counts", restoreCrashCounts, since("05b1761d"))
+	check("detached locks", restoreDetachedLocks, (*tree).restoresLocks)
+	check("restored locks", openRestoredLocks, (*tree).restoresLocks)
+	check("notice", waitOutStoredNotice, (*tree).writesNotices)
 	check("records", decodeRecords, (*tree).hasWitness)
 	for kind := range stores {
 		check("fences in "+kind, func(t *testing.T, release *tree) { restoreFences(t, release, kind) })
@@ -262,6 +273,12 @@ func writeClusters(t *testing.T, release *tree, dir string) {
 	writeMemoryCluster(t, release, dir)
 	writeCrashedCluster(t, release, dir)
 	all.SavedJobs, all.SavedRetry = writeCleanEnd(t, release, dir)
+	if release.restoresLocks() {
+		all.InRecord = writeRestoredLocks(t, release, dir)
+	}
+	if release.writesNotices() {
+		writeNotice(t, release, dir)
+	}
 	writeJSON(t, filepath.Join(dir, "told.json"), all)
 }
 

@@ -141,6 +141,12 @@ func (tr *tree) hasJobRecords() bool { return tr.isAtLeast("4798e0a") }
 // hasRetries reports whether the tree has RetryAfter.
 func (tr *tree) hasRetries() bool { return tr.isAtLeast("e7b3aaa7") }
 
+// restoresLocks reports whether the tree's detached locks outlast their cluster.
+func (tr *tree) restoresLocks() bool { return tr.isAtLeast("f28536ae") }
+
+// writesNotices reports whether the tree writes a notice if the witness record goes missing.
+func (tr *tree) writesNotices() bool { return tr.isAtLeast("f28536ae") }
+
 // prunes reports whether the tree has SQLGuard.Prune.
 func (tr *tree) prunes() bool { return tr.isAtLeast("0dc3aab") }
 

@@ -61,7 +61,8 @@ type record struct {
 	Cluster                     string
 	Beat, Ceiling, Takeovers    uint64
 	Durable                     bool
-	Complete, Released, Stopped bool // 4798e0a writes none of them
+	Complete, Released, Stopped bool  // 4798e0a writes none of them
+	MissedAt                    int64 // only in a notice
 }
 
 // load returns the text of the stored record, or nothing if there is none.
@@ -90,4 +91,18 @@ func (w *witness) put(text string) record {
 		w.t.Fatalf("the witness does not store the record: %v", err)
 	}
 	return w.record()
+}
+
+// replace overwrites the record, even if a leader is writing heartbeats.
+func (w *witness) replace(text string) {
+	w.t.Helper()
+	for swapped := false; !swapped; {
+		_, version, err := w.store.Load(w.t.Context(), "distlock")
+		if err == nil {
+			_, swapped, err = w.store.Swap(w.t.Context(), "distlock", version, []byte(text))
+		}
+		if err != nil {
+			w.t.Fatal(err)
+		}
+	}
 }

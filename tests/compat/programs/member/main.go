@@ -52,12 +52,16 @@ func run() error {
 	root := flag.String("root", "", "a PEM file with the root of the PKI")
 	certificate := flag.String("certificate", "", "a PEM file with this member's certificate and key")
 	witnessURL := flag.String("witness", "", "the URL of the witness; not every release has Config.Witness")
+	witnessTimeout := flag.Duration("witnesstimeout", 0, "Config.WitnessTimeout")
 	flag.Parse()
 	if *peers != "" {
 		cfg.Peers = strings.Split(*peers, ",")
 	}
 	if *witnessURL != "" {
 		reflect.ValueOf(&cfg).Elem().FieldByName("Witness").Set(reflect.ValueOf(witness(*witnessURL)))
+		if *witnessTimeout != 0 {
+			reflect.ValueOf(&cfg).Elem().FieldByName("WitnessTimeout").SetInt(int64(*witnessTimeout))
+		}
 		if platform := reflect.ValueOf(&cfg).Elem().FieldByName("Platform"); platform.IsValid() {
 			platform.Set(reflect.ValueOf(thisMachine{}))
 		}
