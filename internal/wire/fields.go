@@ -4,15 +4,16 @@ import "fmt"
 
 // Revision is incremented in each release, and rpc.Conn announces it to the peer.
 //
-//	8  v1.0.0-rc.4 to v1.0.0-rc.7
-//	9  handles CallRestate, CallBound and CallRecord
-const Revision = 9
+//	 8  v1.0.0-rc.4 to v1.0.0-rc.7
+//	 9  v1.0.0-rc.8, which handles CallRestate, CallBound and CallRecord
+//	10  refuses revision 8
+const Revision = 10
 
 // RestoreRevision is the first Revision that handles CallRestate, CallBound and CallRecord.
 const RestoreRevision = 9
 
 // MinRevision is the oldest Revision that may share a cluster with this release.
-const MinRevision = 8
+const MinRevision = 9
 
 // CheckRevision returns an error if a call of the given kind must not be exchanged with a peer of
 // the given Revision.
@@ -26,7 +27,7 @@ func CheckRevision(revision, kind uint8) error {
 	}
 	if revision < MinRevision {
 		return fmt.Errorf("a process is too old to share a cluster with this release (protocol revision %d, want %d): "+
-			"update all processes to v1.0.0-rc.7 first, or stop them all", revision, MinRevision)
+			"update all processes to v1.0.0-rc.8 first, or stop them all", revision, MinRevision)
 	}
 	return nil
 }
