@@ -47,7 +47,7 @@ type lockTable interface {
 	Inspect(ctx context.Context, key string) ([]raftfsm.LockInfo, error)
 	Query(ctx context.Context, q wire.Query) (leader.QueryResult, error)
 	Watch(ctx context.Context, prefix string) (<-chan wire.Event, error)
-	Extend(ctx context.Context, h wire.Handle, d time.Duration) error
+	Extend(ctx context.Context, h wire.Handle, d time.Duration) (cooldown time.Duration, _ error)
 	AwaitGrantEnd(ctx context.Context, key string, fence uint64) error
 	ClusterID() wire.UUID
 }

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
 )
 
 var (
@@ -122,5 +125,6 @@ func (w *Witness) beginLocked(ctx context.Context) error {
 	if w.fault == failing {
 		return errWitnessDown
 	}
+	base.ReportTime(ctx, time.Now(), 0)
 	return ctx.Err()
 }

@@ -67,6 +67,8 @@ func (m *machine) command(c Command) Reply {
 		return m.extend(c)
 	case Restore:
 		return m.restore(c)
+	case Merge:
+		return m.merge(c)
 	case Bind:
 		return m.bind(c)
 	case Unbind:

@@ -25,6 +25,11 @@ const ExtendVersion = 3
 // allows stand-ins.
 const RestoreVersion = 4
 
+// StandInVersion is the first log format version in which a stand-in keeps its holder's name and
+// its start, can be adopted, and is a real cooldown if it stands in for one. It introduced the
+// Merge command, and adds the holder's name to a stand-in's fields in snapshots.
+const StandInVersion = 5
+
 // Limits on a single log entry.
 const (
 	MaxEntry    = 8 << 20 // maximum encoded size in bytes
@@ -135,6 +140,10 @@ type (
 	// Restore creates stand-ins for an earlier cluster's locks (see restore.go). It requires
 	// RestoreVersion. Reply: CodeOK, or CodeStale outside the grace period.
 	Restore struct{ Locks []wire.Restored }
+
+	// Merge is like Restore, but for the locks of a cluster that has lost a split brain, so it also
+	// works after the grace period. It requires StandInVersion.
+	Merge struct{ Locks []wire.Restored }
 
 	// Bind ties a server ID to the name in that server's certificate. The leader normally proposes it
 	// before adding the server to the Raft configuration, and otherwise as soon as possible afterward.

@@ -28,6 +28,7 @@ const (
 	tagSetWitness     = 20
 	tagExtend         = 21
 	tagRestore        = 22
+	tagMerge          = 23
 )
 
 // Encode returns e in the log format.
@@ -180,6 +181,12 @@ func (c Restore) encode(w *wire.Writer) {
 	wire.EncodeRestored(w, c.Locks)
 }
 
+func (c Merge) encode(w *wire.Writer) {
+	w.Array(2)
+	w.Uint(tagMerge)
+	wire.EncodeRestored(w, c.Locks)
+}
+
 func (c Noop) encode(w *wire.Writer) {
 	w.Array(1)
 	w.Uint(tagNoop)
@@ -297,7 +304,9 @@ func decodeCommand(r *wire.Reader) Command {
 	case tagExtend:
 		want, c = 3, Extend{Handle: wire.DecodeHandle(r), Time: duration(r)}
 	case tagRestore:
-		want, c = 2, Restore{Locks: wire.DecodeRestored(r)}
+		want, c = 2, Restore{Locks: wire.DecodeRestored(r, wire.MaxRestored)}
+	case tagMerge:
+		want, c = 2, Merge{Locks: wire.DecodeRestored(r, wire.MaxRestored)}
 	default:
 		r.Fail("unknown command %d", num)
 	}

@@ -19,26 +19,24 @@ const (
 // nextFence marks r as granted and assigns it the next fencing token. r must be mutable.
 //
 // Invariant: every grant's token is higher than all tokens this cluster issued before it. All keys
-// share one replicated counter, which only changes here, in confirmFounder and in raiseFences, and
-// never decreases. Callers fail the request rather than let the counter pass MaxFence. If a token
-// were reused, a guard couldn't distinguish a stale holder from its successor.
+// share one replicated counter, which only changes here, for stand-ins, in confirmFounder and in
+// raiseFences, and never decreases. Callers fail the request rather than let the counter pass
+// MaxFence. If a token were reused, a guard couldn't distinguish a stale holder from its successor.
 func (m *machine) nextFence(r *request) {
 	m.fence++
-	if r.isCounted() {
-		m.grants++
-	}
+	m.grants++
 	r.state = granted
 	r.fence = m.fence
 	r.since = m.wall
 	r.ticket = 0
+	m.indexIfOutlasting(r)
 }
 
-// addHolder records that r holds l. l must be mutable.
+// addHolder records that the grant or cooldown r holds l. l must be mutable.
 func (m *machine) addHolder(l *lock, r *request) {
 	if l.holders == 0 {
 		m.resetGaveUp(l)
 	}
-	m.holders++
 	l.holders++
 	l.mode = r.mode
 	if r.mode == wire.Exclusive {
@@ -47,6 +45,10 @@ func (m *machine) addHolder(l *lock, r *request) {
 		l.used += r.weight
 		m.holds.ReplaceOrInsert(indexEntry{l.key, r.rank(), r.session, r.seq})
 	}
+	if r.state == cooling {
+		return
+	}
+	m.holders++
 	if m.watched {
 		m.eventAt(evGranted, l.key, r)
 	}
@@ -151,6 +153,9 @@ func (m *machine) vacate(key string, r *request) {
 func (m *machine) startCooldown(r *request) {
 	x := newExtras(details{keys: r.extras.keys, limit: r.extras.limit, cooldown: r.extras.cooldown})
 	x.timer = timer{expiresAt: m.elapsed + x.cooldown, armed: m.index}
+	if r.isStandIn() && m.format >= StandInVersion { // keeps its ID, and so its place in the witness
+		x.origin, x.nonce = r.origin(), wire.NoHandle
+	}
 	m.holders -= len(r.keys())
 	if r.mode != wire.Exclusive {
 		for _, key := range r.keys() {
@@ -171,6 +176,18 @@ func (m *machine) startCooldown(r *request) {
 	}
 }
 
+// endCooldown removes the cooldown r, and offers its keys to their waiters.
+func (m *machine) endCooldown(r *request) {
+	m.takeRequest(r.session, r.seq)
+	m.reportDisarmed(r)
+	if r.isStandIn() {
+		m.moves.Delete(move{from: r.extras.origin})
+	}
+	for _, key := range r.keys() {
+		m.vacate(key, r)
+	}
+}
+
 // downgrade converts an exclusive grant to a shared one, keeping its fencing token.
 func (m *machine) downgrade(ses *session, seq uint64) {
 	r := m.request(ses.id, seq)
@@ -188,6 +205,7 @@ func (m *machine) downgrade(ses *session, seq uint64) {
 			m.dirty = append(m.dirty, key)
 		}
 		r.mode = wire.Shared
+		m.indexIfOutlasting(r)
 	}
 	m.emit(ses.id, wire.Outcome{Kind: wire.OutUpdated, Seq: seq})
 }

@@ -107,7 +107,7 @@ func (m *machine) appendHolder(p []byte, l *lock, h *request) []byte {
 	p = strconv.AppendUint(p, h.fence, 10)
 	if h.extras != nil && h.extras.where != "" {
 		p = append(p, ", taken at "...)
-		p = append(p, h.extras.where...)
+		p = append(p, h.extras.site()...)
 	}
 	p = append(p, ')')
 	if l.holders > 1 {

@@ -2,75 +2,83 @@ package raftfsm
 
 import (
 	"cmp"
-	"math"
-	"slices"
 	"strings"
 
 	"github.com/godistlock/distlock/internal/wire"
 )
 
 // A lock is outlasting if its keys would stay locked even if every session ended now: it is
-// detached, has a cooldown, or is a cooldown. Each witness heartbeat lists the longest of them, so
-// they are indexed by how long they last.
+// detached, has a cooldown, or is a cooldown. The leader copies such locks to the witness, so they
+// are indexed by their ID, and each Result lists those that have changed.
 
-// isOutlasting reports whether r belongs in the index. Waiters that have a cooldown do too, because
-// the result must not change while r is in the state, except through machine.setExtras. The records
-// of jobs are left out, because package jobs saves them itself.
+// isOutlasting reports whether r belongs in the index. The records of jobs are left out, because
+// package jobs saves them itself.
 func (r *request) isOutlasting() bool {
-	if r.extras == nil || !r.hasTimer() && r.extras.cooldown == 0 {
+	if r.extras == nil || !r.hasTimer() && r.extras.cooldown == 0 || r.state != granted && r.state != cooling {
 		return false
 	}
 	return r.isMultiKey() || !strings.HasPrefix(r.key, wire.RecordPrefix)
 }
 
-// lastsUntil returns the value of state.elapsed at which r's keys become free. If r has no timer,
-// that depends on its session, and the result is just its cooldown.
-func (r *request) lastsUntil() int64 {
-	if r.state == cooling {
-		return r.extras.timer.expiresAt
+// id returns the ID of an outlasting lock, which is the token in its handle.
+func (r *request) id() uint64 {
+	if r.isStandIn() {
+		return r.origin().Seq
 	}
-	return r.extras.timer.expiresAt + r.extras.cooldown
+	return r.fence
 }
 
-// byDuration orders the index: first the requests without a timer, then those with one.
-func byDuration(a, b *request) bool {
-	if a.hasTimer() != b.hasTimer() {
-		return b.hasTimer()
-	}
-	return cmp.Or(cmp.Compare(a.lastsUntil(), b.lastsUntil()), cmp.Compare(a.session, b.session), cmp.Compare(a.seq, b.seq)) < 0
+func byID(a, b *request) bool {
+	return cmp.Or(cmp.Compare(a.id(), b.id()), cmp.Compare(a.session, b.session), cmp.Compare(a.seq, b.seq)) < 0
 }
 
 // account adds r to the memory estimate and to the index of outlasting locks.
-func (s *state) account(r *request) {
-	s.tally.add(r)
-	if r.isOutlasting() {
-		s.outlasting.ReplaceOrInsert(r)
-	}
+func (m *machine) account(r *request) {
+	m.tally.add(r)
+	m.indexIfOutlasting(r)
 }
 
 // unaccount undoes account.
-func (s *state) unaccount(r *request) {
-	s.tally.remove(r)
+func (m *machine) unaccount(r *request) {
+	m.tally.remove(r)
 	if r.isOutlasting() {
-		s.outlasting.Delete(r)
+		m.outlasting.Delete(r)
+		m.reportOutlasting(r)
+	}
+}
+
+// indexIfOutlasting must also be called after a change in place that may concern the witness.
+func (m *machine) indexIfOutlasting(r *request) {
+	if r.isOutlasting() {
+		m.outlasting.ReplaceOrInsert(r)
+		m.reportOutlasting(r)
+	}
+}
+
+func (m *machine) reportOutlasting(r *request) {
+	ids, id := m.res.Outlasting, r.id()
+	if len(ids) == 0 || ids[len(ids)-1] != id {
+		m.res.Outlasting = append(ids, id)
 	}
 }
 
 // describe returns the outlasting lock r as the next cluster should restore it.
 func (s *state) describe(r *request) wire.Restored {
 	x := r.extras
-	l := wire.Restored{Keys: r.keys(), Mode: r.mode, Limit: x.limit, Weight: r.weight, Fence: r.fence, Check: wire.NoHandle}
+	l := wire.Restored{
+		Keys: r.keys(), Mode: r.mode, Limit: x.limit, Weight: r.weight, Fence: r.id(), Check: wire.NoHandle,
+		Holder: cmp.Or(s.member(r.session), x.holder), Since: r.since,
+	}
 	switch {
-	case r.isStandIn():
-		l.Fence, l.Check = x.origin.Seq, x.nonce
-		l.Left, l.Cooldown = x.timer.left(s.elapsed), x.cooldown
-	case r.isDetached():
-		l.Check = wire.NewHandle(s.nonceOf(r), r.origin(), r.fence).Check()
-		l.Left, l.Cooldown = x.timer.left(s.elapsed), x.cooldown
 	case r.state == cooling:
 		l.Left = x.timer.left(s.elapsed)
-	default: // the cooldown begins when the session expires
+	case !r.isDetached(): // the cooldown begins when the session expires
 		l.Left = max(s.ttl, s.previousTTL) + x.cooldown
+	case r.isStandIn():
+		l.Check, l.Left, l.Cooldown = x.nonce, x.timer.left(s.elapsed), x.cooldown
+	default:
+		l.Check = wire.NewHandle(s.nonceOf(r), r.origin(), r.fence).Check()
+		l.Left, l.Cooldown = x.timer.left(s.elapsed), x.cooldown
 	}
 	return l
 }
@@ -78,47 +86,27 @@ func (s *state) describe(r *request) wire.Restored {
 // An Outlasting is a lock whose keys would stay locked even if every session ended now.
 type Outlasting struct {
 	wire.Restored
-	// Token is the lock's fencing token in this cluster. It only differs from Fence for a stand-in.
-	Token uint64
+	// Armed changes whenever the lock gets a new expiry. It is 0 if the lock lasts as long as its
+	// session, so that its time only starts to run when the cluster fails.
+	Armed uint64
 }
 
-// Outlasting returns the outlasting locks that last longest, up to limit and longest first. It
-// leaves out those for whose first key skip returns true.
-func (v *View) Outlasting(limit int, skip func(key string) bool) (all []Outlasting) {
-	s := &v.s
-	collect := func(last timer) {
-		end := len(all) + min(limit, s.outlasting.Len())
-		from := &request{extras: &extras{details: &noDetails, timer: last}}
-		concrete(s.outlasting).DescendLessOrEqual(from, func(indexed *request) bool {
-			if indexed.hasTimer() != from.hasTimer() || len(all) == end {
-				return false
-			}
-			r, _ := s.requests.Get(indexed) // the index may have an earlier copy
-			if (r.state == granted || r.state == cooling) && !skip(r.key) {
-				all = append(all, Outlasting{s.describe(r), r.fence})
-			}
-			return true
-		})
-	}
-	collect(timer{expiresAt: math.MaxInt64, armed: 1})
-	collect(timer{expiresAt: math.MaxInt64})
-	slices.SortStableFunc(all, func(a, b Outlasting) int { return cmp.Compare(b.Lasts(), a.Lasts()) })
-	return all[:min(len(all), limit)]
+func (s *state) outlastingOf(r *request) Outlasting {
+	return Outlasting{s.describe(r), r.extras.timer.armed}
 }
 
-// Detached returns the detached lock whose handle has the given origin and token, or the stand-in
-// for that lock.
-func (v *View) Detached(origin wire.Origin, fence uint64) (_ Outlasting, exists bool) {
-	s := &v.s
-	for _, from := range []wire.Origin{standInOrigin(fence), origin} {
-		at, hasMoved := s.moves.Get(move{from: from})
-		if !hasMoved {
-			at = move{session: from.Session, seq: from.Seq}
+// Outlasting returns the outlasting lock with the given ID.
+func (v *View) Outlasting(id uint64) (l Outlasting, exists bool) {
+	concrete(v.s.outlasting).AscendGreaterOrEqual(&request{fence: id}, func(r *request) bool {
+		if exists = r.id() == id; exists {
+			l = v.s.outlastingOf(r)
 		}
-		r := s.at(indexEntry{session: at.session, seq: at.seq})
-		if r != nil && r.isDetached() && (r.fence == fence || r.origin() == standInOrigin(fence)) {
-			return Outlasting{s.describe(r), r.fence}, true
-		}
-	}
-	return Outlasting{}, false
+		return false
+	})
+	return l, exists
+}
+
+// AllOutlasting yields the outlasting locks, oldest first.
+func (v *View) AllOutlasting(yield func(Outlasting) bool) {
+	concrete(v.s.outlasting).Ascend(func(r *request) bool { return yield(v.s.outlastingOf(r)) })
 }

@@ -1,18 +1,20 @@
 package raftfsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// An earlier cluster's detached lock or cooldown returns as a stand-in: a detached grant without a
-// session, which blocks the same keys and answers to the original handle. A cooldown's stand-in has
-// no handle. Unlike a cooldown it can be force-unlocked, which matters because it may have been
-// unlocked just before the earlier cluster failed.
+// An earlier cluster's detached lock or cooldown returns as a stand-in, which has no session and
+// blocks the same keys. A lock's stand-in is a detached grant that answers to the original handle.
+// A cooldown's stand-in is a cooldown. Before StandInVersion, it is a grant without a handle.
 //
-// Invariant: a stand-in has a new token, and nobody can adopt it. Whoever reports the lock may not
-// know that it has ended and that the key had later holders, so its old token must stay stale.
+// Invariant: a stand-in has a new token. Whoever reports the lock may not know that it has ended
+// and that the key had later holders, so its old token must stay stale. Nobody may use the new one
+// either, because tokens from the grace period can be lower than the earlier cluster's. An adopter
+// therefore gets yet another.
 //
 // See tests/model/restore.pml.
 
@@ -22,14 +24,24 @@ const earlierCluster = noSession + 1
 // standInSite is what listings show instead of the code that acquired a stand-in.
 const standInSite = "an earlier cluster"
 
+// site returns what listings show as the code that acquired a lock.
+func (x *details) site() string {
+	if x.holder == "" {
+		return x.where
+	}
+	return x.where + ", by " + x.holder
+}
+
 func standInOrigin(fence uint64) wire.Origin { return wire.Origin{Session: earlierCluster, Seq: fence} }
 
 func (r *request) isStandIn() bool { return r.origin().Session == earlierCluster }
 
 // isCounted reports whether the totals include r. A stand-in only counts as a grant once it has
-// been extended, because until then this cluster has promised nothing to any caller. The totals
-// help to decide which cluster survives a split brain (see hasGranted in package bootstrap).
-func (r *request) isCounted() bool { return !r.isStandIn() || r.extras.timer.byHandle }
+// been extended or adopted, because until then this cluster has promised nothing to any caller. The
+// totals help to decide which cluster survives a split brain (see hasGranted in package bootstrap).
+func (r *request) isCounted() bool {
+	return !r.isStandIn() || r.extras.timer.byHandle || r.extras.adopted
+}
 
 // standInFor returns the stand-in for the grant identified by h, or nil.
 func (m *machine) standInFor(h wire.Handle) *request {
@@ -41,14 +53,28 @@ func (m *machine) standInFor(h wire.Handle) *request {
 
 // restore applies a Restore.
 //
-// Invariant: locks are only restored during the grace period, when every holder is a stand-in.
-// Afterwards a key may have had holders of this cluster, whose tokens would no longer be the
-// highest.
+// Invariant: an earlier cluster's locks are only restored during the grace period. A later report
+// may come from a process that was partitioned for hours, and would revive locks that have ended.
 func (m *machine) restore(c Restore) Reply {
 	switch {
 	case m.format < RestoreVersion:
 		return Reply{Code: wire.CodeInvalid}
 	case !m.open || !m.gracePeriod || m.terminated:
+		return Reply{Code: wire.CodeStale}
+	}
+	for _, l := range c.Locks {
+		m.restoreOne(l)
+	}
+	return Reply{}
+}
+
+// merge applies a Merge. It skips a lock that conflicts with one that this cluster has granted,
+// because that key has had two holders already.
+func (m *machine) merge(c Merge) Reply {
+	switch {
+	case m.format < StandInVersion:
+		return Reply{Code: wire.CodeInvalid}
+	case !m.open || m.terminated:
 		return Reply{Code: wire.CodeStale}
 	}
 	for _, l := range c.Locks {
@@ -63,17 +89,31 @@ func (m *machine) restoreOne(l wire.Restored) {
 	}
 	// Of two reports of one lock, the one that lasts longer wins.
 	if same := m.byOrigin(standInOrigin(l.Fence)); same != nil {
-		if m.describe(same).Lasts() >= l.Lasts() {
+		if same.extras.adopted {
 			return
 		}
+		earlier := m.describe(same)
+		if earlier.Lasts() >= l.Lasts() {
+			return
+		}
+		l.Holder, l.Since = cmp.Or(l.Holder, earlier.Holder), cmp.Or(l.Since, earlier.Since)
 		if same.mode == wire.Shared && l.Mode == wire.Exclusive { // it has been downgraded
 			l.Mode = wire.Shared
 		}
-		m.withdraw(same, byUnlock, &m.releases)
+		m.removeStandIn(same)
 	}
 	if l, fits := m.makeRoom(l); fits {
 		m.install(l)
 	}
+}
+
+// removeStandIn removes r without starting a cooldown.
+func (m *machine) removeStandIn(r *request) {
+	if r.state == cooling {
+		m.endCooldown(r)
+		return
+	}
+	m.withdraw(r, byUnlock, &m.releases)
 }
 
 // makeRoom removes the stand-ins that l displaces. It returns l in a form that is compatible with
@@ -92,7 +132,8 @@ func (m *machine) makeRoom(l wire.Restored) (_ wire.Restored, fits bool) {
 	// so it stays as a shared lock. Otherwise it has ended.
 	rivals := m.rivalsOf(l)
 	for _, rival := range rivals {
-		if rival.isStandIn() && rival.origin().Seq < l.Fence {
+		mayGo := rival.isStandIn() && (m.gracePeriod || !rival.isCounted())
+		if mayGo && rival.id() < l.Fence {
 			continue
 		}
 		if rival.mode == wire.Exclusive {
@@ -105,7 +146,7 @@ func (m *machine) makeRoom(l wire.Restored) (_ wire.Restored, fits bool) {
 			continue
 		}
 		earlier := m.describe(rival)
-		m.withdraw(rival, byUnlock, &m.releases)
+		m.removeStandIn(rival)
 		if l.Mode == wire.Shared {
 			earlier.Mode = wire.Shared
 			m.install(earlier)
@@ -149,28 +190,61 @@ func (m *machine) widenSemaphores(l wire.Restored) (_ wire.Restored, fits bool) 
 
 // install creates the stand-in for l, which must be compatible with its keys' holders.
 func (m *machine) install(l wire.Restored) {
-	x := newExtras(details{limit: l.Limit, cooldown: l.Cooldown, where: standInSite})
-	if len(l.Keys) > 1 {
-		x.keys = l.Keys
-	}
-	x.timer = timer{expiresAt: m.elapsed + l.Left, armed: m.index}
-	x.origin, x.nonce = standInOrigin(l.Fence), l.Check
-	r := &request{gen: m.gen, session: noSession, seq: m.ticket(), key: l.Keys[0], mode: l.Mode, weight: l.Weight, extras: x}
-	m.nextFence(r)
+	r := m.newStandIn(l)
 	m.putRequest(r)
-	m.moves.ReplaceOrInsert(move{x.origin, r.session, r.seq})
+	m.moves.ReplaceOrInsert(move{r.extras.origin, r.session, r.seq})
 	for _, key := range l.Keys {
 		m.addHolder(m.lockFor(key, l.Limit), r)
 	}
 	m.reportArmed(r)
 }
 
+// newStandIn returns a stand-in for l that has the next token.
+func (m *machine) newStandIn(l wire.Restored) *request {
+	m.fence++
+	x := newExtras(details{limit: l.Limit, cooldown: l.Cooldown, where: standInSite})
+	if len(l.Keys) > 1 {
+		x.keys = l.Keys
+	}
+	x.timer = timer{expiresAt: m.elapsed + l.Left, armed: m.index}
+	x.origin, x.nonce = standInOrigin(l.Fence), l.Check
+	r := &request{
+		gen: m.gen, session: noSession, seq: m.ticket(), state: granted, fence: m.fence, since: m.wall,
+		key: l.Keys[0], mode: l.Mode, weight: l.Weight, extras: x,
+	}
+	if m.format < StandInVersion {
+		return r
+	}
+	x.holder, r.since = l.Holder, cmp.Or(l.Since, m.wall)
+	if l.IsCooldown() {
+		r.state = cooling
+		x.cooldown = min(l.Lasts(), wire.MaxTime)
+		x.timer.expiresAt = m.elapsed + x.cooldown
+	}
+	return r
+}
+
+// adoptsStandIns reports whether an adopter can get a usable token for a stand-in.
+func (m *machine) adoptsStandIns() bool {
+	return m.format >= StandInVersion && m.granting() && m.fence+1 < fenceEnd
+}
+
+// withNextFence returns a copy of the stand-in r that has the next token. The caller must have
+// removed r from m.requests, and must reassign the result. No request can be waiting for r's old
+// token, because a grant without a session is revoked immediately.
+func (m *machine) withNextFence(r *request) *request {
+	if !r.isCounted() {
+		m.grants++
+	}
+	for _, key := range r.keys() {
+		m.holds.Delete(indexEntry{key: key, at: r.rank()})
+	}
+	m.fence++
+	c := *r
+	c.fence = m.fence
+	return &c
+}
+
 // HasStandIn reports whether the lock that had the given token in an earlier cluster is restored,
 // and hasn't ended since.
 func (v *View) HasStandIn(fence uint64) bool { return v.s.moves.Has(move{from: standInOrigin(fence)}) }
-
-// HasOriginalExpiry is like HasStandIn, but returns false if the lock has been extended since.
-func (v *View) HasOriginalExpiry(fence uint64) bool {
-	at, ok := v.s.moves.Get(move{from: standInOrigin(fence)})
-	return ok && !v.s.at(indexEntry{session: at.session, seq: at.seq}).extras.timer.byHandle
-}

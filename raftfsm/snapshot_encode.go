@@ -100,11 +100,14 @@ func (x *extras) encode(w *wire.Writer, elapsed int64) {
 		w.Array(0)
 		return
 	}
-	if x.timer.byHandle {
-		w.Array(15)
-	} else {
-		w.Array(14)
+	fields := 14
+	switch {
+	case x.holder != "":
+		fields = 16
+	case x.timer.byHandle:
+		fields = 15
 	}
+	w.Array(fields)
 	w.Array(len(x.keys))
 	for _, k := range x.keys {
 		w.String(k)
@@ -122,7 +125,10 @@ func (x *extras) encode(w *wire.Writer, elapsed int64) {
 	w.Uint(x.origin.Session)
 	w.Uint(x.origin.Seq)
 	w.UUID(x.nonce)
-	if x.timer.byHandle {
-		w.Bool(true)
+	if fields >= 15 {
+		w.Bool(x.timer.byHandle)
+	}
+	if fields >= 16 {
+		w.String(x.holder)
 	}
 }

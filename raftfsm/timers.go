@@ -135,11 +135,7 @@ func (m *machine) updateTimers(c UpdateTimers) Reply {
 			shorter.expiresAt = min(shorter.expiresAt, m.elapsed+t.Left)
 			m.replaceTimer(r, shorter)
 		case r.state == cooling:
-			m.takeRequest(r.session, r.seq)
-			m.reportDisarmed(r)
-			for _, key := range r.keys() {
-				m.vacate(key, r)
-			}
+			m.endCooldown(r)
 		case r.extras.timer.byHandle:
 			// Extend may have moved the expiry earlier without the original holder knowing. Revoke the grant
 			// instead of releasing it, so that the holder closes its Done channel before the keys are freed.

@@ -25,6 +25,10 @@
 //	  resources: [leases]
 //	  resourceNames: [shop]
 //	  verbs: [get, patch]
+//	- apiGroups: [coordination.k8s.io]
+//	  resources: [leases]
+//	  resourceNames: [shop.locks-1, shop.locks-2] # one for each 100 long detached locks or cooldowns
+//	  verbs: [get, patch]
 //	- apiGroups: [""]
 //	  resources: [pods]
 //	  verbs: [get] # only for the Platform

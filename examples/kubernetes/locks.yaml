@@ -24,6 +24,15 @@ rules:
     resources: [leases]
     resourceNames: [shop] # DISTLOCK_GROUP
     verbs: [get, patch]
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    # Each of these stores about 100 detached locks or cooldowns of over a minute. Add more if you need them.
+    resourceNames: [
+      shop.locks-1, shop.locks-2, shop.locks-3, shop.locks-4, shop.locks-5, shop.locks-6,
+      shop.locks-7, shop.locks-8, shop.locks-9, shop.locks-10, shop.locks-11, shop.locks-12,
+      shop.locks-13, shop.locks-14, shop.locks-15, shop.locks-16, shop.locks-17, shop.locks-18,
+      shop.locks-19, shop.locks-20, shop.locks-21, shop.locks-22, shop.locks-23, shop.locks-24]
+    verbs: [get, patch]
   - apiGroups: [""]
     resources: [pods]
     verbs: [get] # to check whether a pod has terminated

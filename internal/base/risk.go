@@ -1,6 +1,9 @@
 package base
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 type riskKey struct{}
 
@@ -46,4 +49,38 @@ func WithNamesakeRecords(ctx context.Context, found func(record []byte, remedy s
 func NamesakeRecords(ctx context.Context) func(record []byte, remedy string) {
 	found, _ := ctx.Value(namesakeRecordsKey{}).(func([]byte, string))
 	return found
+}
+
+type timeKey struct{}
+
+// WithTimeReport is like WithRiskReport, for a store that can read its own clock during a call.
+func WithTimeReport(ctx context.Context, report func(shown time.Time, resolution time.Duration)) context.Context {
+	return context.WithValue(ctx, timeKey{}, report)
+}
+
+// ReportTime tells a store's caller what the store's clock showed during the call, rounded down to
+// the given resolution.
+//
+// Frozen: published versions of kubewitness use it.
+func ReportTime(ctx context.Context, shown time.Time, resolution time.Duration) {
+	if report, ok := ctx.Value(timeKey{}).(func(time.Time, time.Duration)); ok {
+		report(shown.Round(0), resolution)
+	}
+}
+
+type restrictionKey struct{}
+
+// WithRestrictionReport is like WithRiskReport, for a store whose permissions list each name.
+func WithRestrictionReport(ctx context.Context, report func()) context.Context {
+	return context.WithValue(ctx, restrictionKey{}, report)
+}
+
+// ReportRestriction tells a store's caller that it may be allowed to use the record, but not the
+// pages. The caller then checks that before it needs one.
+//
+// Frozen: published versions of kubewitness use it.
+func ReportRestriction(ctx context.Context) {
+	if report, ok := ctx.Value(restrictionKey{}).(func()); ok {
+		report()
+	}
 }

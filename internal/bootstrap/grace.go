@@ -157,9 +157,12 @@ func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-cha
 		}
 		return pause, l.rollCall.changed, nil
 	}
-	if refusal := l.witness.PrepareFirstGrant(ctx, l.term, delay.Preparation, record); refusal != nil {
-		l.publish(advice.DelayByWitness(refusal), time.Time{}, true)
-		return callEvery / 2, nil, nil
+	if wait := l.witness.PrepareFirstGrant(ctx, l.term, delay.Preparation, record); wait.Reason != nil {
+		l.publish(advice.DelayByWitness(wait.Reason), time.Time{}, wait.IsBlocked)
+		if wait.IsBlocked {
+			return callEvery / 2, nil, nil
+		}
+		return base.PollInterval, nil, nil
 	}
 	l.granting = true
 	return callEvery, l.rollCall.changed, l.beginGrants(ctx)
@@ -242,6 +245,7 @@ func (l *leadership) gather(roll rules.Roll, record witness.ObservedRecord) rule
 		IsNew: view.InGracePeriod(), Resumes: l.term.Resumes, HasPredecessors: len(view.Predecessors()) > 0,
 		OnLoopback: l.cfg.Loopback && l.peers.Gossip.Advertised().Addr().IsLoopback(),
 		LongestTTL: l.ttl.longest(), HeldUntil: l.heldLocks.elsewhere(),
+		ShortLocksEnd: l.witness.ShortLocksEnd(l.term), IsRestoring: l.term.AwaitsReports(),
 		HasWitness: l.witness.IsConfigured(), SomeLackWitness: someLack, Witnessed: view.Witnessed(),
 		CleanStart: isClaimed && claim.Clean, NoSeeds: l.cfg.NoSeeds, UnknownLease: unknownLease,
 		RecordInUse: !record.Vacant(), RecordIsOwn: record.OwningCluster() == view.Cluster(), RecordTTL: record.SessionTTL,
@@ -316,8 +320,12 @@ func (l *leadership) followClock(ctx context.Context) error {
 }
 
 // ConfirmGone handles wire.CallConfirmReform. It records an operator's confirmation that no process
-// is running at the unaccounted-for addresses, so that they stop prolonging the grace period.
-func (gr *Grace) ConfirmGone(term *leader.Term) error {
+// is running at the unaccounted-for addresses, so that they stop prolonging the grace period. If
+// the cluster is waiting for detached locks that it doesn't know, it ends that wait instead.
+func (gr *Grace) ConfirmGone(ctx context.Context, term *leader.Term) error {
+	if hadWait, err := gr.witness.GiveUpLocks(ctx, term); hadWait {
+		return err
+	}
 	roll := gr.rollCalls.Latest()
 	awaitsLease := len(roll.Failed()) > 0 && gr.witness.IsConfigured() && gr.witness.LastSeen().MayHideCluster()
 	switch {

@@ -89,9 +89,9 @@ func (dr *Driver) lastEndedCluster() wire.UUID {
 }
 
 // confirmAtLeader tells a new cluster's leader that it may finish its grace period even though some
-// seed addresses haven't responded.
+// seed addresses haven't responded, and need not wait for detached locks that it doesn't know.
 func (dr *Driver) confirmAtLeader(ctx context.Context, gone []string) error {
-	if dr.grace.Status().Grants {
+	if dr.grace.Status().Grants && !dr.awaitsBound(ctx) {
 		return errNothingToRepair
 	}
 	if err := dr.checkUnnamed(ctx, gone); err != nil {
@@ -99,6 +99,16 @@ func (dr *Driver) confirmAtLeader(ctx context.Context, gone []string) error {
 	}
 	_, err := dr.host.AskLeader(ctx, wire.CallConfirmReform, nil)
 	return err
+}
+
+// awaitsBound reports whether the leader says that its callers wait for an earlier cluster's bound.
+func (dr *Driver) awaitsBound(ctx context.Context) bool {
+	reply, err := dr.host.AskLeader(ctx, wire.CallTerms, wire.TermsCall{}.Encode())
+	if err != nil {
+		return false
+	}
+	terms, err := wire.DecodeTerms(reply)
+	return err == nil && terms.Bound.Left() > 0
 }
 
 // reformLeaderless implements Reform for a cluster that has no leader.

@@ -22,10 +22,14 @@ func IsOwnRequest(v *raftfsm.View, o *wire.Op) bool {
 	return countsShards(key, o.Options.Limit) || isOwnKey(v, key)
 }
 
-// StoresState reports whether a job uses key to store state, rather than to exclude anybody. Such
+// StoresState reports whether a job uses l to store state, rather than to exclude anybody. Such
 // locks aren't restored in a new cluster, because jobs recover their state themselves.
-func StoresState(v *raftfsm.View, key string) bool {
-	return strings.HasPrefix(key, Prefix) || strings.HasSuffix(key, wire.ShardCountSuffix) || wire.IsGocronMarker(key) || isMarkerKey(v, key)
+func StoresState(v *raftfsm.View, l wire.Restored) bool {
+	if len(l.Keys) > 1 {
+		return false
+	}
+	key := l.Keys[0]
+	return strings.HasPrefix(key, Prefix) || countsShards(key, l.Limit) || wire.IsGocronMarker(key) || isMarkerKey(v, key)
 }
 
 func isOwnKey(v *raftfsm.View, key string) bool {

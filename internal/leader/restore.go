@@ -3,22 +3,31 @@ package leader
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// During a new cluster's grace period, several sources report the same lock: its holder, each
-// survivor that has a copy of the old log, and the witness record. They don't know of each other,
-// so a report can arrive after the holder has unlocked the stand-in. The term therefore remembers
-// what it has restored, and drops a report that says nothing new. If the leader changes meanwhile,
-// the lock may come back, which only delays the next holder.
+// During a new cluster's grace period, several sources may report the same lock: the witness, its
+// holder, and each survivor that has a copy of the old log. They don't know of each other, so a
+// report can arrive after the holder has unlocked the stand-in. The term therefore remembers what
+// it has restored, and drops a report that says nothing new. If the leader changes meanwhile, the
+// lock may come back, which only delays the next holder.
 
-// RestoreSlack is added to a restored lock's time. Each source measures that time separately, and
-// without slack, every report that is a millisecond longer would count as news.
-const RestoreSlack = time.Second
+const (
+	// restateSlack is added to the time of a lock that a survivor reports. Each survivor measures that
+	// time separately, and without slack, every report that is a millisecond longer would be news.
+	restateSlack = time.Second
+	// reportTimeout is how long the grace period waits for the next part of a survivor's report.
+	reportTimeout = base.TaskTimeout
+	// maxRestoring is how many locks are proposed without waiting for a commit.
+	maxRestoring = 16 * wire.MaxRestored
+)
 
 // ErrOldServer means that a voter or standby can't read the log format that restores locks.
 var ErrOldServer = errors.New("a voter or standby runs a release that can't restore them")
@@ -29,56 +38,120 @@ type restoredLocks struct {
 	// state shows all locks in the map.
 	turn  chan struct{}
 	until map[uint64]time.Time // when the keys were to become free, by original token
+
+	mu      sync.Mutex           // guards reports
+	reports map[uint64]time.Time // when the latest part of each unfinished report was handled
 }
 
-// Restore commits stand-ins for an earlier cluster's locks. It returns false if the grace period is
-// over, and ErrOldServer if the log format can't be upgraded.
-func (t *Term) Restore(ctx context.Context, locks []wire.Restored) (inTime bool, _ error) {
+func newRestoredLocks() restoredLocks {
+	return restoredLocks{turn: make(chan struct{}, 1), until: map[uint64]time.Time{}, reports: map[uint64]time.Time{}}
+}
+
+// Restore commits stand-ins for the locks that the witness has of an earlier cluster. It does
+// nothing if the grace period is over, and returns ErrOldServer if the log format can't be
+// upgraded.
+func (t *Term) Restore(ctx context.Context, locks []wire.Restored) error {
+	return t.restore(ctx, locks, 0)
+}
+
+// Restate is like Restore, for one part of a survivor's report. The grace period waits for the
+// rest.
+func (t *Term) Restate(ctx context.Context, call wire.RestateCall) error {
+	t.restored.noteReport(call.Report, true)
+	defer t.restored.noteReport(call.Report, call.HasMore)
+	if call.IsFinal && t.View().Open() && !t.View().InGracePeriod() {
+		return t.merge(ctx, call.Locks)
+	}
+	return t.restore(ctx, call.Locks, restateSlack)
+}
+
+func (r *restoredLocks) noteReport(report uint64, isUnfinished bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.reports, report)
+	if isUnfinished {
+		r.reports[report] = time.Now()
+	}
+}
+
+// AwaitsReports reports whether a survivor is in the middle of a report.
+func (t *Term) AwaitsReports() bool {
+	r := &t.restored
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.reports, func(_ uint64, last time.Time) bool { return time.Since(last) > reportTimeout })
+	return len(r.reports) > 0
+}
+
+func (t *Term) restore(ctx context.Context, locks []wire.Restored, slack time.Duration) error {
 	r := &t.restored
 	select {
 	case r.turn <- struct{}{}:
 		defer func() { <-r.turn }()
 	case <-ctx.Done():
-		return false, ctx.Err()
+		return ctx.Err()
 	}
 	view := t.View()
 	if !view.Open() {
-		return false, errors.New("the cluster has not formed yet")
+		return errors.New("the cluster has not formed yet")
 	}
 	if !view.InGracePeriod() {
-		return false, nil
+		return nil
 	}
 	now := time.Now()
-	news := r.newsAmong(locks, view, now)
-	if len(news) == 0 {
-		return true, nil
+	news := r.newsAmong(locks, view, now, slack)
+	err := t.commitLocks(ctx, news, raftfsm.RestoreVersion, func(some []wire.Restored) raftfsm.Command { return raftfsm.Restore{Locks: some} })
+	if err != nil {
+		return err
 	}
-	if !t.TryFormat(raftfsm.RestoreVersion) {
-		t.logger.Warn("detached locks and cooldowns of the previous cluster are lost: finish the rolling update", "locks", len(news), "error", ErrOldServer)
-		return false, ErrOldServer
+	for _, l := range news {
+		r.until[l.Fence] = now.Add(ms(l.Lasts()))
 	}
-	for some := range slices.Chunk(news, wire.MaxRestored) {
-		size := wire.NewWriter()
-		wire.EncodeRestored(size, some)
-		reply, err := t.propose(ctx, item{cmd: raftfsm.Restore{Locks: some}, size: wire.Cost{Ops: len(some), Bytes: size.Len()}})
-		if err != nil || reply.Code != wire.CodeOK {
-			return false, err
-		}
-		for _, l := range some {
-			r.until[l.Fence] = now.Add(time.Duration(l.Lasts()) * time.Millisecond)
-		}
-	}
-	return true, nil
+	return nil
 }
 
-// newsAmong returns the locks that still have to be restored, with RestoreSlack added.
-func (r *restoredLocks) newsAmong(locks []wire.Restored, view *raftfsm.View, now time.Time) (news []wire.Restored) {
+// merge commits stand-ins for the locks of a cluster that has run beside this one.
+func (t *Term) merge(ctx context.Context, locks []wire.Restored) error {
+	return t.commitLocks(ctx, locks, raftfsm.StandInVersion, func(some []wire.Restored) raftfsm.Command { return raftfsm.Merge{Locks: some} })
+}
+
+// commitLocks commits the given locks in commands that need the given log format.
+func (t *Term) commitLocks(ctx context.Context, locks []wire.Restored, format uint64, command func([]wire.Restored) raftfsm.Command) error {
+	if len(locks) > 0 && !t.TryFormat(format) {
+		t.logger.Warn("detached locks and cooldowns of the previous cluster are lost: finish the rolling update", "locks", len(locks), "error", ErrOldServer)
+		return ErrOldServer
+	}
+	if t.Format() < raftfsm.StandInVersion {
+		for i, l := range locks {
+			locks[i] = l.Undescribed()
+		}
+	}
+	for many := range slices.Chunk(locks, maxRestoring) {
+		var items []item
+		for some := range slices.Chunk(many, wire.MaxRestored) {
+			size := wire.NewWriter()
+			wire.EncodeRestored(size, some)
+			items = append(items, item{cmd: command(some), size: wire.Cost{Ops: len(some), Bytes: size.Len()}, done: func(raftfsm.Reply, error) {}})
+		}
+		// Commands are committed in order, and none after one has failed, so we only wait for the last.
+		for _, it := range items[:len(items)-1] {
+			t.batch.add(it)
+		}
+		if _, err := t.propose(ctx, items[len(items)-1]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// newsAmong returns the locks that still have to be restored, with slack added.
+func (r *restoredLocks) newsAmong(locks []wire.Restored, view *raftfsm.View, now time.Time, slack time.Duration) (news []wire.Restored) {
 	for _, l := range locks {
 		until := r.until[l.Fence]
-		isCovered := !until.Before(now.Add(time.Duration(l.Lasts()) * time.Millisecond))
+		isCovered := !until.Before(now.Add(ms(l.Lasts())))
 		wasUnlocked := now.Before(until) && !view.HasStandIn(l.Fence)
 		if !isCovered && !wasUnlocked {
-			l.Left += RestoreSlack.Milliseconds()
+			l.Left += slack.Milliseconds()
 			news = append(news, l)
 		}
 	}
@@ -91,4 +164,17 @@ func (t *Term) ForgetRestored() {
 	t.restored.turn <- struct{}{}
 	defer func() { <-t.restored.turn }()
 	t.restored.until = map[uint64]time.Time{}
+}
+
+// allowAdoptions upgrades the log format if one of ops adopts a stand-in that was restored during a
+// rolling update.
+func (t *Term) allowAdoptions(ops []wire.Op) {
+	if t.Format() != raftfsm.RestoreVersion {
+		return
+	}
+	for i := range ops {
+		if o := &ops[i]; o.Kind == wire.OpAdopt && t.View().HasStandIn(o.Options.Handle.Fence) {
+			t.TryFormat(raftfsm.StandInVersion)
+		}
+	}
 }

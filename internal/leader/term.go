@@ -141,7 +141,7 @@ func startWith(rep *replica.Replica, spawner *base.Spawner, number uint64, propo
 	term.batch = newBatcher(number, propose, rep.Wall, term.EndAsync)
 	term.batch.leaseLost = term.hasLostLease
 	term.batch.spawner = spawner
-	term.restored = restoredLocks{turn: make(chan struct{}, 1), until: map[uint64]time.Time{}}
+	term.restored = newRestoredLocks()
 	term.ServersRead = func(uint64) bool { return false }
 	term.IsJobRequest = func(*raftfsm.View, *wire.Op) bool { return false }
 	term.Began = time.Now()

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
+	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -12,12 +12,12 @@ import (
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/raftfsm"
 )
 
 // A voter or standby that survives its cluster still has a copy of the state. It may be the only
 // one to know of the paused jobs, and of the detached locks and cooldowns whose holders have died.
-// It therefore passes them on to the next cluster, during that cluster's grace period.
+// It therefore passes them on to the next cluster, during that cluster's grace period. A cluster
+// that loses a split brain passes its locks on to the winner, even after that.
 
 // watchAbandonment passes on the state of each cluster that this server abandons, for example after
 // a takeover or Reform. It returns when the node stops.
@@ -61,9 +61,13 @@ func (n *Node) clusterOf(rep *replica.Replica) wire.UUID {
 type legacy struct {
 	cluster wire.UUID
 	date    time.Time // the locks' times count from here
-	locks   []raftfsm.Outlasting
-	pauses  []byte    // the paused jobs, for jobs.Runner.Restore; nil if there are none
-	atRisk  jobs.Loss // the same jobs, for a warning
+	locks   []wire.Restored
+	// isFinal means that the cluster has committed its end, as after losing a split brain. Its own
+	// predecessors have the originals of its locks, and know better whether they have ended.
+	isFinal      bool
+	predecessors []wire.UUID
+	pauses       []byte    // the paused jobs, for jobs.Runner.Restore; nil if there are none
+	atRisk       jobs.Loss // the same jobs, for a warning
 }
 
 // abandonedReason is the reason in the warnings about lost job state.
@@ -78,7 +82,7 @@ func (n *Node) abandoned(rep *replica.Replica) {
 	now := n.Config.Hooks.WallClock()
 	// A log that was only loaded from disk may be of any age.
 	isRecent := !date.IsZero() && !rep.FSM.View().Cluster().IsZero()
-	l := legacy{cluster: view.Cluster(), date: date}
+	l := legacy{cluster: view.Cluster(), date: date, isFinal: view.Dissolved() && !view.Witnessed(), predecessors: view.Predecessors()}
 	switch {
 	case !view.Witnessed():
 		lost := jobs.AtRisk(view, now)
@@ -96,7 +100,11 @@ func (n *Node) abandoned(rep *replica.Replica) {
 		}
 	}
 	if isRecent {
-		l.locks = view.Outlasting(math.MaxInt, func(key string) bool { return jobs.StoresState(view, key) })
+		for lock := range view.AllOutlasting {
+			if !jobs.StoresState(view, lock.Restored) {
+				l.locks = append(l.locks, lock.Restored)
+			}
+		}
 	}
 	if len(l.locks) > 0 || l.pauses != nil {
 		n.passOn(l)
@@ -113,39 +121,26 @@ func (n *Node) reportLoss(lost jobs.Loss, reason string) {
 func (n *Node) passOn(l legacy) {
 	for {
 		var next wire.UUID
-		inTime, err := peers.RetryRead(n.ctx, n.Peers, func() (bool, error) {
+		reply, err := peers.RetryRead(n.ctx, n.Peers, func() (wire.RestateReply, error) {
 			if next = n.Identity.ClusterID(); next.IsZero() || next == l.cluster {
-				return false, errors.New("there is no new cluster yet")
+				return wire.RestateReply{}, errors.New("there is no new cluster yet")
 			}
-			return n.restateLegacy(l)
+			isFinal := l.isFinal && !slices.Contains(l.predecessors, next)
+			// Even an empty report shows whether it is in time.
+			return n.restate(n.ctx, wire.Remaining(l.locks, time.Since(l.date)), isFinal, base.TaskTimeout)
 		})
 		if err != nil {
 			return
 		}
-		if !inTime {
+		if reply.IsListed { // the record has the pauses, and this copy may be older
+			l.pauses, l.atRisk = nil, jobs.Loss{}
+		}
+		if !reply.IsInTime {
 			n.reportLoss(l.atRisk, abandonedReason)
 			return
 		}
 		if n.restorePauses(l, next) {
 			return
-		}
-	}
-}
-
-// restateLegacy reports what remains of l's locks, and returns whether the leader took them all.
-func (n *Node) restateLegacy(l legacy) (inTime bool, _ error) {
-	for rest := l.locks; ; {
-		var some []wire.Restored
-		for ; len(rest) > 0 && len(some) < wire.MaxRestored; rest = rest[1:] {
-			if lock, remains := rest[0].After(time.Since(l.date)); remains {
-				some = append(some, lock)
-			}
-		}
-		ctx, cancel := context.WithTimeout(n.ctx, base.CallTimeout)
-		inTime, err := n.restateSome(ctx, some) // even an empty list shows if it is in time
-		cancel()
-		if !inTime || len(rest) == 0 {
-			return inTime, err
 		}
 	}
 }

@@ -68,7 +68,7 @@ func (n *Node) handleCall(ctx context.Context, from wire.Hello, kind uint8, body
 	case wire.CallGrace:
 		return n.Grace.HandleGrace(ctx, term, body)
 	case wire.CallConfirmReform:
-		return nil, n.Grace.ConfirmGone(term)
+		return nil, n.Grace.ConfirmGone(ctx, term)
 	case wire.CallSplitBrain:
 		return n.Grace.HandleSplitBrain(ctx, term, body)
 	case wire.CallForeignPeer:
@@ -89,11 +89,10 @@ func (n *Node) handleCall(ctx context.Context, from wire.Hello, kind uint8, body
 		return n.handleExtend(ctx, term, body)
 	case wire.CallRestate:
 		return n.handleRestate(ctx, term, body)
-	case wire.CallBound:
-		bound, err := n.Witness.Bound(ctx, term)
-		return bound.Encode(), err
+	case wire.CallTerms:
+		return n.handleTerms(term, body)
 	case wire.CallRecord:
-		return nil, n.Witness.HandleRecord(ctx, term, body)
+		return n.handleRecord(ctx, term, body)
 	case wire.CallQuery:
 		q, err := wire.DecodeQuery(body)
 		if err != nil {

@@ -14,8 +14,8 @@ import (
 
 // Extend makes the detached lock with handle h expire d after the change commits. Like a read, it
 // needs no session and is retried until ctx is done. Retrying is safe, because a duplicate only
-// restarts the same timer.
-func (n *Node) Extend(ctx context.Context, h wire.Handle, d time.Duration) error {
+// restarts the same timer. Extend returns the lock's cooldown.
+func (n *Node) Extend(ctx context.Context, h wire.Handle, d time.Duration) (cooldown time.Duration, _ error) {
 	call := wire.ExtendCall{Handle: h, Time: (d + time.Millisecond - 1).Milliseconds()}
 	answer, err := peers.RetryRead(ctx, n.Peers, func() (wire.ExtendReply, error) {
 		reply, err := n.askShort(ctx, wire.CallExtend, call.Encode())
@@ -25,8 +25,13 @@ func (n *Node) Extend(ctx context.Context, h wire.Handle, d time.Duration) error
 		return wire.DecodeExtendReply(reply)
 	})
 	if err != nil {
-		return err
+		return 0, err
 	}
+	return time.Duration(answer.Cooldown) * time.Millisecond, extendError(answer)
+}
+
+// extendError returns the error for answer, or nil if it reports success.
+func extendError(answer wire.ExtendReply) error {
 	switch answer.Code {
 	case wire.CodeOK:
 		return nil
@@ -50,5 +55,6 @@ func (n *Node) handleExtend(ctx context.Context, term *leader.Term, body []byte)
 	if err != nil {
 		return nil, err
 	}
-	return wire.ExtendReply{Code: code}.Encode(), nil
+	l, _ := term.View().Outlasting(call.Handle.Fence)
+	return wire.ExtendReply{Code: code, Cooldown: l.Cooldown}.Encode(), nil
 }

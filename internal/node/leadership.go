@@ -218,10 +218,10 @@ func (n *Node) AwaitTerm(ctx context.Context) *leader.Term {
 // RouteResult passes the result of an applied entry to the leadership term, if there is one.
 func (n *Node) RouteResult(r *raftfsm.Result) {
 	if term := n.term.Load(); term != nil {
-		term.Deliver(r)
-		if len(r.Disarmed) > 0 {
-			n.Witness.NoteEnded(r.Disarmed)
+		if len(r.Outlasting) > 0 {
+			n.Witness.NoteChanged(r.Outlasting)
 		}
+		term.Deliver(r)
 	}
 	if r.Opened || len(r.Notices) > 0 {
 		n.Dashboard.RecordResult(r)

@@ -4,38 +4,39 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
 )
 
-// This file has both sides of the calls with which detached locks and cooldowns outlast their
-// cluster. It implements session.Successor.
+// This file has both sides of the call with which a survivor reports an earlier cluster's detached
+// locks and cooldowns. If the witness has the long ones, a survivor only adds the short ones, so
+// that their holders can go on extending them. Otherwise it is the only source, as after Reform or
+// a deleted record.
 
-// maxRecordWaits bounds the concurrent calls of each kind that wait for the witness record. They
-// may block for a whole witness outage, so they share their slots with no other calls.
-const maxRecordWaits = 64
+// maxRestateBytes is the size at which a part of a report is full.
+const maxRestateBytes = 256 << 10
 
-// askIfRestoring is like AskLeader, but returns false if the leader's release doesn't restore
-// locks.
-func (n *Node) askIfRestoring(ctx context.Context, kind uint8, body []byte) (reply []byte, restores bool, err error) {
+// askLinked is like AskLeader, but uses the connection of the session's link.
+func (n *Node) askLinked(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	if n.IsLeader() {
-		reply, err = n.AskLeader(ctx, kind, body)
-		return reply, true, err
+		return n.AskLeader(ctx, kind, body)
 	}
 	conn := n.Peers.LeaderConn()
-	switch {
-	case conn == nil:
-		return nil, true, errNoLink
-	case conn.PeerRevision() < wire.RestoreRevision:
-		return nil, false, nil
+	if conn == nil {
+		return nil, errNoLink
 	}
-	reply, err = conn.Call(ctx, kind, body)
-	return reply, true, err
+	return conn.Call(ctx, kind, body)
+}
+
+// hasOldLeader reports whether the session's link leads to a release that stores no pages.
+func (n *Node) hasOldLeader() bool {
+	conn := n.Peers.LeaderConn()
+	return !n.IsLeader() && conn != nil && conn.PeerRevision() < wire.PagesRevision
 }
 
 // Cluster returns the ID of the cluster that this process belongs to.
@@ -43,51 +44,86 @@ func (n *Node) Cluster() wire.UUID { return n.Identity.ClusterID() }
 
 // Restate makes one attempt to report an earlier cluster's locks to the leader.
 func (n *Node) Restate(ctx context.Context, locks []wire.Restored, timeout time.Duration) error {
-	for some := range slices.Chunk(locks, wire.MaxRestored) {
-		ctx, cancel := context.WithTimeout(ctx, timeout)
-		inTime, err := n.restateSome(ctx, some)
-		cancel()
-		if !inTime {
-			return err
+	_, err := n.restate(ctx, locks, false, timeout)
+	return err
+}
+
+// restate reports locks in parts, and returns the leader's last reply. The timeout applies to each
+// part. The first one is small, because it usually finds that the leader has no use for the others.
+func (n *Node) restate(ctx context.Context, locks []wire.Restored, isFinal bool, timeout time.Duration) (wire.RestateReply, error) {
+	call := wire.RestateCall{Report: rand.Uint64(), IsFinal: isFinal}
+	for count, date := min(len(locks), wire.MaxRestored), time.Now(); ; count = n.nextPart(locks) {
+		call.Locks, locks = wire.Remaining(locks[:count], time.Since(date)), locks[count:]
+		call.HasMore = len(locks) > 0
+		reply, err := n.restatePart(ctx, call, timeout)
+		if err != nil || !call.HasMore || !reply.IsInTime && !isFinal {
+			return reply, err
+		}
+		if reply.IsListed && !isFinal {
+			locks = slices.DeleteFunc(slices.Clone(locks), isLong)
 		}
 	}
-	return nil
 }
 
-// restateSome reports up to wire.MaxRestored locks, and returns whether the leader took them.
-func (n *Node) restateSome(ctx context.Context, locks []wire.Restored) (inTime bool, _ error) {
-	w := wire.NewWriter()
-	wire.EncodeRestored(w, locks)
-	reply, restores, err := n.askIfRestoring(ctx, wire.CallRestate, w.Bytes())
-	if err != nil || !restores {
-		return false, err
+// nextPart returns how many of locks fit in one call.
+func (n *Node) nextPart(locks []wire.Restored) (count int) {
+	limit := wire.MaxRestated
+	if n.hasOldLeader() {
+		limit = wire.MaxRestored
 	}
-	r := wire.NewReader(reply)
-	return r.Bool(), r.End()
+	for size := 0; count < min(len(locks), limit) && size < maxRestateBytes; count++ {
+		size += locks[count].Size()
+	}
+	return count
 }
+
+func (n *Node) restatePart(ctx context.Context, call wire.RestateCall, timeout time.Duration) (wire.RestateReply, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	reply, err := n.askLinked(ctx, wire.CallRestate, call.Encode())
+	if err != nil {
+		return wire.RestateReply{}, err
+	}
+	return wire.DecodeRestateReply(reply)
+}
+
+func isLong(l wire.Restored) bool { return l.Lasts() > wire.ShortLimit.Milliseconds() }
 
 // handleRestate handles wire.CallRestate.
+//
+// Invariant: it waits until the witness's locks are restored. The caller's session may be about to
+// release one of them, and must find its stand-in.
 func (n *Node) handleRestate(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
-	r := wire.NewReader(body)
-	locks := wire.DecodeRestored(r)
-	if err := r.End(); err != nil {
+	call, err := wire.DecodeRestateCall(body)
+	if err != nil {
 		return nil, err
 	}
-	inTime, err := term.Restore(ctx, locks)
-	if err != nil && !errors.Is(err, leader.ErrOldServer) {
+	isListed, err := n.Witness.AwaitListed(ctx, term)
+	if err != nil {
 		return nil, err
 	}
-	if term.View().Dissolved() { // the report may still be in time for the next cluster
+	if isListed && !call.IsFinal { // the survivor may not know that a lock has ended
+		call.Locks = slices.DeleteFunc(call.Locks, isLong)
+	}
+	if len(call.Locks) > 0 && term.View().InGracePeriod() && !n.Witness.HasOldMember() {
+		term.TryFormat(raftfsm.StandInVersion)
+	}
+	if err := term.Restate(ctx, call); err != nil && !errors.Is(err, leader.ErrOldServer) {
+		return nil, err
+	}
+	view := term.View()
+	if view.Dissolved() { // the report may still be in time for the next cluster
 		return nil, errors.New("the cluster has dissolved")
 	}
-	w := wire.NewWriter()
-	w.Bool(inTime)
-	return w.Bytes(), nil
+	return wire.RestateReply{IsInTime: view.InGracePeriod(), IsListed: isListed}.Encode(), nil
 }
+
+// IsGranting reports whether the cluster's grace period is known to be over.
+func (n *Node) IsGranting() bool { return n.Grace.Status().Grants }
 
 // AwaitGrants blocks until the cluster's grace period is over, and reports whether it had to wait.
 func (n *Node) AwaitGrants(ctx context.Context) (waited bool, _ error) {
-	grants := func() bool { return n.Grace.Status().Grants || n.ctx.Err() != nil }
+	grants := func() bool { return n.IsGranting() || n.ctx.Err() != nil }
 	if grants() {
 		return false, nil
 	}
@@ -95,38 +131,4 @@ func (n *Node) AwaitGrants(ctx context.Context) (waited bool, _ error) {
 		return true, fmt.Errorf("%w (%s)", ctx.Err(), n.Grace.Status().Reason)
 	}
 	return true, nil
-}
-
-// Bound returns the bound for the earlier cluster's locks that couldn't be restored. It retries
-// until ctx is done.
-func (n *Node) Bound(ctx context.Context) (wire.Bound, error) {
-	return peers.RetryRead(ctx, n.Peers, func() (wire.Bound, error) {
-		reply, restores, err := n.askIfRestoring(ctx, wire.CallBound, nil)
-		if err != nil || !restores {
-			return wire.Bound{}, err
-		}
-		return wire.DecodeBound(reply)
-	})
-}
-
-// AwaitRecord blocks until the witness record covers a committed change of a long lock, or ctx is
-// done.
-func (n *Node) AwaitRecord(ctx context.Context, call wire.RecordCall) error {
-	_, err := peers.RetryRead(ctx, n.Peers, func() ([]byte, error) {
-		return inSlot(ctx, n.recordWaits[call.Change], func() ([]byte, error) {
-			ctx, cancel := context.WithTimeout(ctx, base.TaskTimeout)
-			defer cancel()
-			reply, _, err := n.askIfRestoring(ctx, wire.CallRecord, call.Encode())
-			return reply, err
-		})
-	})
-	return err
-}
-
-func newRecordWaits() map[wire.LockChange]chan struct{} {
-	slots := map[wire.LockChange]chan struct{}{}
-	for _, change := range []wire.LockChange{wire.LockAcquired, wire.LockExtended, wire.LockReleased} {
-		slots[change] = make(chan struct{}, maxRecordWaits)
-	}
-	return slots
 }

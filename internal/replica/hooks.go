@@ -31,6 +31,9 @@ type Hooks struct {
 	// NewWitness means that the test has just created the witness, so a missing record hides no
 	// cluster. The process then skips the first start's wait, as it does on loopback.
 	NewWitness bool
+	// AcceptsLongLocks makes a cluster without a witness or a DataDir accept detached locks and
+	// cooldowns of any duration, as it does on loopback.
+	AcceptsLongLocks bool
 }
 
 // WallClock returns the wall-clock time. It is used for display, for job schedules and as a lower

@@ -74,15 +74,10 @@ func (m *Manager) scheduleBlockerRefreshLocked(g *Grant) {
 }
 
 // refreshBlockerLocked resends g if it is still waiting, so that the leader reports the key's
-// current holder. queuedLocked handles the response. A request that was postponed until now is
-// retried instead.
+// current holder. queuedLocked handles the response.
 func (m *Manager) refreshBlockerLocked(g *Grant) {
 	m.clearDeadlineLocked(g)
-	switch {
-	case g.isPostponed():
-		g.extras.blocker = blocker{}
-		m.retryLocked(g)
-	case g.state == waiting:
+	if g.state == waiting {
 		m.enqueueLocked(g)
 	}
 }

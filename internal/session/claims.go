@@ -13,8 +13,8 @@ import (
 )
 
 // A new cluster doesn't know its predecessor's detached locks and cooldowns. The Manager therefore
-// remembers its own, as claims, and restates them whenever it gets a new session. The leader
-// ignores them unless its cluster is in the grace period.
+// remembers its own, as claims, and restates them whenever it gets a session in another cluster.
+// The leader ignores them after the grace period, and the long ones if its witness has them all.
 //
 // Invariant: the claims are restated before the session sends any request, and include the locks
 // whose release is still pending. That release then finds a stand-in to remove, and the leader
@@ -27,20 +27,22 @@ type Successor interface {
 	// Restate makes one attempt to report locks to the leader. The timeout applies to each of its
 	// calls, because there may be hundreds.
 	Restate(ctx context.Context, locks []wire.Restored, timeout time.Duration) error
+	// IsGranting reports whether the grace period is known to be over.
+	IsGranting() bool
 	// AwaitGrants blocks until the grace period is over, and reports whether it had to wait.
 	AwaitGrants(ctx context.Context) (waited bool, _ error)
-	// Bound returns the bound for the locks that the cluster couldn't restore (see bound.go). It
-	// retries until ctx is done.
-	Bound(ctx context.Context) (wire.Bound, error)
-	// AwaitRecord blocks until the witness record covers a committed change (see record.go), or ctx is
-	// done.
-	AwaitRecord(ctx context.Context, call wire.RecordCall) error
+	// Terms asks the leader for the cluster's terms (see terms.go). It retries until ctx is done.
+	Terms(ctx context.Context, call wire.TermsCall) (wire.Terms, error)
+	// Record makes one attempt to wait until the witness covers a committed change (see record.go).
+	Record(ctx context.Context, call wire.RecordCall) (wire.RecordReply, error)
+	// AwaitRecord is like Record, but retries until ctx is done.
+	AwaitRecord(ctx context.Context, call wire.RecordCall) (wire.RecordReply, error)
 }
 
 // outlastsBy returns for how long r's keys stay locked after its session has ended. It returns 0
 // for the locks in which jobs store their state, because jobs recover that state themselves.
 func (r *Request) outlastsBy() time.Duration {
-	if r.Unmeasured || wire.IsGocronMarker(r.Keys[0]) {
+	if r.Unmeasured || len(r.Keys) == 1 && wire.IsGocronMarker(r.Keys[0]) {
 		return 0
 	}
 	return r.Detached + r.Cooldown
@@ -74,7 +76,7 @@ type claim struct {
 type claims struct {
 	byFence  map[uint64]*claim // may include claims that have run out
 	lastSize int               // the size of byFence after it was last pruned
-	restated *owner            // the last session that restated them
+	restated wire.UUID         // the last cluster to which they were restated
 }
 
 // addClaimLocked remembers the pending request g, which the leader has granted, if its lock
@@ -193,32 +195,36 @@ func (c *claim) restated(fence uint64, now time.Duration) (wire.Restored, bool) 
 	return l, c.expires+c.cooldown > now
 }
 
-// restate reports the claims to the leader, once for each session.
+// restate reports the claims to the leader, once for each cluster.
 func (m *Manager) restate(timeout time.Duration) error {
-	session, locks := m.toRestate()
-	if len(locks) > 0 {
+	if m.cfg.Successor == nil {
+		return nil
+	}
+	cluster := m.cfg.Successor.Cluster()
+	if locks := m.toRestate(cluster); len(locks) > 0 {
 		if err := m.cfg.Successor.Restate(m.ctx, locks, timeout); err != nil {
 			return err
 		}
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.claims.restated = session
+	m.claims.restated = cluster
 	return nil
 }
 
-// toRestate returns the current session, and the locks that it has yet to restate.
-func (m *Manager) toRestate() (session *owner, locks []wire.Restored) {
+// toRestate returns the locks that the Manager has yet to restate to cluster.
+func (m *Manager) toRestate(cluster wire.UUID) (locks []wire.Restored) {
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.claims.restated == m.owner {
-		return m.owner, nil
+	if m.claims.restated == cluster {
+		return nil
 	}
 	for _, fence := range slices.Sorted(maps.Keys(m.claims.byFence)) {
 		if l, blocks := m.claims.byFence[fence].restated(fence, now); blocks {
+			l.Holder = m.cfg.Name
 			locks = append(locks, l)
 		}
 	}
-	return m.owner, locks
+	return locks
 }

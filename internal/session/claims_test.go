@@ -10,11 +10,16 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// restater is a Successor that only implements Restate.
+// restater is a Successor that only implements what a new session needs.
 type restater struct {
 	Successor
 	restate func()
 }
+
+// Cluster returns another ID each time, as if every session were in a new cluster.
+func (restater) Cluster() wire.UUID { return wire.NewUUID() }
+
+func (restater) Terms(context.Context, wire.TermsCall) (wire.Terms, error) { return wire.Terms{}, nil }
 
 func (r restater) Restate(context.Context, []wire.Restored, time.Duration) error {
 	r.restate()

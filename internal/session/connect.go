@@ -107,6 +107,7 @@ func (m *Manager) useLink(link wire.Link, s *sink, failedAttempts int) {
 	defer link.Close()
 	defer m.unlink()
 	s.lastHeard = m.cfg.Clock.Now()
+	m.refreshTerms()
 	for m.ctx.Err() == nil && m.needsLink() {
 		fresh := false
 		if m.Session() == 0 {

@@ -208,6 +208,7 @@ func (m *Manager) establish(session uint64, sent, ttl time.Duration) bool {
 	m.deadline = sent + m.validFor()
 	m.creating = false
 	m.owner = &owner{session, m.nonce}
+	m.forgetOldTermsLocked()
 	m.renumberLocked(m.inOrderLocked()) // closes gaps in the sequence numbers
 	base.Wake(m.rearm)
 	m.notifyLocked()

@@ -24,7 +24,8 @@ type postponedTries struct {
 	pollAt time.Duration // when to retry the oldest request, on cfg.Clock
 }
 
-// isPostponed reports whether g is waiting to be retried, after a grace period or a bound.
+// isPostponed reports whether g is waiting to be retried, after a grace period or because of
+// the cluster's terms.
 func (g *Grant) isPostponed() bool {
 	return g.state == waiting && g.extras != nil && g.extras.postponed
 }

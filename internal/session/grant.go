@@ -27,7 +27,8 @@ import (
 //	waiting    OutQueued                             waiting    -
 //	waiting    blocker refresh is due                waiting    first op again
 //	waiting    OutFailed: grace period               waiting    OpForget; later, retry
-//	waiting    it must wait for the bound            waiting    OpForget; later, retry
+//	waiting    the terms hold it back                waiting    OpForget; later, retry
+//	waiting    the terms refuse it                   finished   -
 //	waiting    a session is established              waiting    first op, renumbered
 //	waiting    OutGranted, OutAdopted                granted    -
 //	waiting    OutGranted for a detached lock        detaching  OpSetTimeLimit
@@ -39,7 +40,9 @@ import (
 //	detaching  OutUpdated, and needsRestartLocked    detaching  OpSetTimeLimit
 //	detaching  OutEnded                              waiting    retry
 //	granted    OutEnded                              waiting    retry
-//	granted    the witness record was too slow       detaching  OpSetTimeLimit
+//	granted    the witness was too slow              detaching  OpSetTimeLimit
+//	granted    the witness fails, with a cooldown    waiting    OpFinish [1] or OpReturn; retry
+//	granted    the witness has no room               finishing  OpFinish
 //	granted    the caller takes the grant            held       -
 //	pending    OutRevoked for a lock or return       waiting    OpConfirm, OpFinish [1]; retry [7]
 //	pending    OutRevoked for an adoption            finished   OpConfirm, OpFinish [1]
@@ -160,7 +163,7 @@ type extras struct {
 
 	beganUnlinked bool          // the request began while there was no link
 	orderlyCancel bool          // don't count a cancellation as a timeout in the statistics
-	postponed     bool          // the request is waiting out a grace period or a bound
+	postponed     bool          // the request is waiting out a grace period or the cluster's terms
 	unreachable   bool          // true if the program dropped the lock without unlocking it
 	hasHandle     bool          // Handle was called, so any process may release the grant
 	overtaken     bool          // a storage guard saw a higher fencing token while we held the lock
@@ -179,7 +182,9 @@ type extras struct {
 
 	detached    *detached     // a detached grant's time limit; nil until it is first sent
 	restarts    uint8         // how often a slow confirmation restarted the detached timer
-	isRecorded  bool          // the witness record covers a long expiry or cooldown
+	isRecorded  bool          // the witness covers the grant, or needn't
+	mayBeStored bool          // the witness may have a copy of the lock
+	cooldown    time.Duration // from the request; never changes
 	downgrading bool          // an OpDowngrade is unacknowledged
 	changed     chan struct{} // closed when the leader confirms an update or Done closes; may be nil
 
@@ -320,8 +325,9 @@ func (g *Grant) Release(ctx context.Context) error {
 	err := g.releaseAndWait(ctx)
 	if errors.Is(err, base.ErrNotHeld) {
 		g.awaitReturn(ctx)
-	} else if err == nil && g.outlasts {
-		g.recordRelease(ctx)
+	}
+	if g.outlasts || g.kind == kindAdopt {
+		g.recordRelease(ctx, err == nil)
 	}
 	g.call.afterUnlock()
 	return err
@@ -495,6 +501,9 @@ func (g *Grant) isHeld() bool { return g.state == held }
 
 // isRecord reports whether g is an internal lock that a background job uses to store its state.
 func (g *Grant) isRecord() bool { return strings.HasPrefix(g.key, wire.RecordPrefix) }
+
+// isGocrons reports whether g is the lock that contrib/gocronlock holds while a job runs.
+func (g *Grant) isGocrons() bool { return strings.HasSuffix(g.key, wire.GocronSuffix) }
 
 // unlocks reports whether g releases a lock, whether ours or another process's. Drain waits for
 // such requests.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -17,16 +18,27 @@ import (
 //
 // During a grace period, Release waits for a grant that it doesn't find, which may yet be restored.
 func (m *Manager) Release(ctx context.Context, h wire.Handle) error {
-	err := m.releaseOnce(ctx, h)
+	err := m.onceRestored(ctx, "release", h, func() error { return m.releaseOnce(ctx, h) })
+	if err == nil {
+		m.recordRelease(ctx, h.Fence)
+	}
+	return err
+}
+
+// onceRestored runs an attempt to act on h's grant. If that finds none during a grace period, it
+// waits for the end of that period and tries again.
+func (m *Manager) onceRestored(ctx context.Context, verb string, h wire.Handle, attempt func() error) error {
+	mayBeEarly := m.cfg.Successor != nil && !m.cfg.Successor.IsGranting()
+	err := attempt()
 	if !errors.Is(err, base.ErrNotHeld) {
 		return err
 	}
 	waited, waitErr := m.AwaitRestore(ctx)
 	switch {
 	case waitErr != nil:
-		return fmt.Errorf("release the grant with fence %d: %w", h.Fence, waitErr)
-	case waited:
-		return m.releaseOnce(ctx, h)
+		return fmt.Errorf("%s the grant with fence %d: %w", verb, h.Fence, waitErr)
+	case waited || mayBeEarly:
+		return attempt()
 	}
 	return err
 }
@@ -51,15 +63,20 @@ func (m *Manager) releaseOnce(ctx context.Context, h wire.Handle) error {
 }
 
 // Extend resets the expiry of the detached grant that h identifies to d from now. The given
-// function commits that change. Extend then updates this process's claim, if it has one, and waits
-// until the witness record covers the new expiry.
-func (m *Manager) Extend(ctx context.Context, h wire.Handle, d time.Duration, commit func() error) error {
+// function commits that change, and returns the grant's cooldown. Extend then updates this
+// process's claim, if it has one, and waits until the witness covers the new expiry.
+func (m *Manager) Extend(ctx context.Context, h wire.Handle, d time.Duration, commit func() (time.Duration, error)) error {
+	if !m.isGocronsHandle(h) {
+		if err := m.admitExtension(ctx, d); err != nil {
+			return err
+		}
+	}
 	for {
 		cluster, began := m.cfg.Successor.Cluster(), m.cfg.Clock.Now()
-		err := commit()
+		cooldown, err := commit()
 		m.noteExtension(h, began, d, err)
 		if err == nil {
-			err = m.recordExtension(ctx, h, d)
+			err = m.recordExtension(ctx, h, d+cooldown)
 		}
 		// If another cluster has taken over meanwhile, it may have restored the old expiry.
 		if err != nil || m.cfg.Successor.Cluster() == cluster {
@@ -68,9 +85,18 @@ func (m *Manager) Extend(ctx context.Context, h wire.Handle, d time.Duration, co
 	}
 }
 
-// Adopt moves the grant that h identifies to this process, keeping its fencing token. It returns
-// once the previous holder has closed Done or its session is gone. The grant's TTL restarts when
-// Adopt returns, and a detached grant becomes an ordinary one.
+// isGocronsHandle reports whether h belongs to one of this process's locks for contrib/gocronlock.
+func (m *Manager) isGocronsHandle(h wire.Handle) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := m.claimOfLocked(h)
+	return c != nil && strings.HasSuffix(c.keys[0], wire.GocronSuffix)
+}
+
+// Adopt moves the grant that h identifies to this process. The grant keeps its fencing token,
+// unless it was restored from an earlier cluster. Adopt returns once the previous holder has closed
+// Done or its session is gone. The grant's TTL restarts when Adopt returns, and a detached grant
+// becomes an ordinary one.
 //
 // If no current grant has that handle, the error matches ErrNotHeld. If ctx is done first, Adopt
 // withdraws the request, and releases the grant if it has already moved. If the error matches
@@ -79,8 +105,12 @@ func (m *Manager) Extend(ctx context.Context, h wire.Handle, d time.Duration, co
 //
 // The call argument collects what is reported to observers, and may be nil.
 func (m *Manager) Adopt(ctx context.Context, h wire.Handle, call *Call) (*Grant, error) {
-	g := &Grant{m: m, kind: kindAdopt, call: call, measured: true, extras: &extras{handle: &h, options: &wire.RequestOptions{Handle: h}}}
-	if err := m.await(ctx, g); err != nil {
+	var g *Grant
+	err := m.onceRestored(ctx, "adopt", h, func() error {
+		g = &Grant{m: m, kind: kindAdopt, call: call, measured: true, extras: &extras{handle: &h, options: &wire.RequestOptions{Handle: h}}}
+		return m.await(ctx, g)
+	})
+	if err != nil {
 		return nil, err
 	}
 	return g, nil

@@ -89,7 +89,7 @@ func (m *Manager) Lock(ctx context.Context, r Request) (*Grant, error) {
 	case !r.isPlain():
 		kept := r // copy r, so that it doesn't escape to the heap for plain requests
 		kept.usesReserve = r.Detached != 0 && ctx.Value(reserveKey{}) != nil
-		g.extras = &extras{req: &kept, parent: r.Parent, outlives: r.Outlives, keys: r.Keys, mode: r.Mode, ttl: r.TTL}
+		g.extras = &extras{req: &kept, parent: r.Parent, outlives: r.Outlives, keys: r.Keys, mode: r.Mode, ttl: r.TTL, cooldown: r.Cooldown}
 	case r.Parent != nil:
 		g.extras = &extras{parent: r.Parent, outlives: r.Outlives}
 	}

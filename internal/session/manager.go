@@ -111,7 +111,7 @@ type Manager struct {
 	lapsedFence uint64
 
 	claims claims
-	bound  sessionBound
+	terms  terms
 
 	forgets []uint64 // finished requests to send an OpForget for in the next batch
 	// sentForgets holds the OpForgets that we may have to resend, until a later renewal shows that

@@ -1,104 +1,264 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A holder can fail together with its cluster, and then only the witness record tells the next
-// cluster of its lock. The record's bound always covers short locks (see wire.ShortLimit).
+// A holder can fail together with its cluster, and then only the witness tells the next cluster of
+// its lock.
 //
-// Invariant: a caller only learns of a long expiry once the record covers it. The leader decides
-// whether that takes a write, and replies immediately if its cluster has no witness or is durable.
+// Invariant: a caller only learns of an expiry once the witness covers it, as confirmed by the
+// cluster that committed it. That takes a call to the leader for each change of a long lock. For a
+// short lock, one reply covers all locks of that duration for wire.CoveredFor.
 
-// needsRecord reports whether g is a long lock that is granted, but not yet covered by the record.
-func (g *Grant) needsRecord() bool {
-	return g.state == granted && g.outlastsBy() > wire.ShortLimit && !g.extras.isRecorded
+// renewCoverAfter is the age at which a reply for short locks is renewed in the background, so that
+// a steady service never waits for one.
+const renewCoverAfter = 15 * time.Second
+
+// lastsFor returns for how long r's keys would stay locked if the cluster failed at its grant.
+func (m *Manager) lastsFor(r *Request) time.Duration {
+	return cmp.Or(r.Detached, m.ttl()) + r.Cooldown
 }
 
-// awaitRecord blocks until the record covers g, if g needs that. g stays pending meanwhile, so it
-// is retried or withdrawn like any request whose caller hasn't taken it yet.
-func (m *Manager) awaitRecord(ctx context.Context, g *Grant) {
-	call, isNeeded := m.beginRecord(g)
-	if !isNeeded || m.cfg.Successor.AwaitRecord(ctx, call) != nil {
-		return
+// needsRecordLocked reports whether the caller of a lock that lasts for d must ask the leader.
+func (m *Manager) needsRecordLocked(d time.Duration) bool {
+	t := &m.terms
+	switch {
+	case d <= m.ttl(): // the grace period covers it
+		return false
+	case !t.isKnown:
+		return true
+	case t.Retention != wire.InWitness:
+		return false
 	}
+	asked, isCovered := t.covered[wholeSeconds(d)]
+	return !isCovered || m.cfg.Clock.Now()-asked >= wire.CoveredFor
+}
+
+func wholeSeconds(d time.Duration) time.Duration { return (d + time.Second - 1).Truncate(time.Second) }
+
+// A recording is one call that waits for the witness.
+type recording struct {
+	wire.RecordCall
+	session *owner
+	asked   time.Duration // on cfg.Clock
+}
+
+// beginRecord returns the call that the given change needs, or nil if it needs none.
+func (m *Manager) beginRecord(call wire.RecordCall) *recording {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if g.state != granted || g.fence != call.Fence {
-		return
-	}
-	g.extras.blocker = blocker{}
-	if g.isDetached() && m.needsRestartLocked(g) { // the wait has used up too much of the time limit
-		g.state = detaching
-		m.restartLocked(g)
-		return
-	}
-	g.extras.isRecorded = true
+	return m.beginRecordLocked(call)
 }
 
-func (m *Manager) beginRecord(g *Grant) (_ wire.RecordCall, isNeeded bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if !g.needsRecord() {
-		return wire.RecordCall{}, false
+func (m *Manager) beginRecordLocked(call wire.RecordCall) *recording {
+	r := &recording{RecordCall: call, session: m.owner, asked: m.cfg.Clock.Now()}
+	if m.needsRecordLocked(call.Lasts) {
+		return r
 	}
-	m.resumeLocked(g)
-	g.extras.blocker = blocker{description: "it is granted, but the witness has not recorded it yet"}
-	return wire.RecordCall{Change: wire.LockAcquired, Fence: g.fence, Time: millis(g.outlastsBy())}, true
-}
-
-// recordExtension blocks until the record covers the committed extension of h's lock by d.
-func (m *Manager) recordExtension(ctx context.Context, h wire.Handle, d time.Duration) error {
-	if m.cfg.Successor == nil || d <= wire.ShortLimit {
-		return nil
-	}
-	err := m.cfg.Successor.AwaitRecord(ctx, wire.RecordCall{Change: wire.LockExtended, Origin: h.Origin, Fence: h.Fence, Time: millis(d)})
-	if err != nil {
-		return fmt.Errorf("the witness has not recorded the new expiry: %w", err)
+	t := &m.terms
+	asked, isCovered := t.covered[wholeSeconds(call.Lasts)]
+	if isCovered && r.asked-max(asked, t.renewedCover) >= renewCoverAfter && m.ctx.Err() == nil {
+		t.renewedCover = r.asked
+		m.cfg.Spawner.GoIn(&m.wg, func() { // exits when the call times out
+			if reply, err := m.cfg.Successor.Record(m.ctx, call); err == nil {
+				m.noteCovered(r, reply)
+			}
+		})
 	}
 	return nil
 }
 
-// recordExtension is Manager.recordExtension for the holder's own grant.
-func (g *Grant) recordExtension(ctx context.Context, d time.Duration) error {
-	if d <= wire.ShortLimit {
+// noteCovered remembers which other locks the reply to r covers.
+func (m *Manager) noteCovered(r *recording, reply wire.RecordReply) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	t := &m.terms
+	if reply.Covered == 0 || m.owner != r.session {
+		return
+	}
+	if t.covered == nil {
+		t.covered = map[time.Duration]time.Duration{}
+	}
+	t.covered[reply.Covered] = max(t.covered[reply.Covered], r.asked)
+}
+
+// noRoomError returns the error for a reply that the witness has no room, and otherwise nil.
+func noRoomError(reply wire.RecordReply) error {
+	if reply.NoRoom == "" {
 		return nil
 	}
+	return fmt.Errorf("%w: without a DataDir, the witness must store each detached lock or cooldown that lasts over %v, but %s",
+		base.ErrLimit, wire.ShortLimit, reply.NoRoom)
+}
+
+// isUnrecorded reports whether g is granted, but its caller must still wait for the witness.
+func (g *Grant) isUnrecorded() bool {
+	return g.state == granted && g.outlastsBy() > 0 && !g.extras.isRecorded
+}
+
+// awaitRecord blocks until the witness covers g, if g needs that. g stays pending meanwhile, so it
+// is retried or withdrawn like any request whose caller hasn't taken it yet. An error means that
+// the cluster can't store g.
+func (m *Manager) awaitRecord(ctx context.Context, g *Grant) error {
+	r, request := m.beginGrantRecord(g)
+	if r == nil {
+		return nil
+	}
+	cluster := m.cfg.Successor.Cluster()
+	reply, err := m.recordGrant(ctx, r, request)
+	isSameCluster := m.cfg.Successor.Cluster() == cluster
+	m.noteCovered(r, reply)
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch {
+	case g.state != granted || g.fence != r.Fence || ctx.Err() != nil:
+		return nil
+	case err != nil || !isSameCluster:
+		m.giveBackLocked(g)
+		return nil
+	}
+	g.extras.blocker = blocker{}
+	switch {
+	case reply.IsRefused && m.mayRefuse(g, g.outlastsBy()):
+		m.terms.Retention = wire.Refused
+		return m.refusalOf(g.outlastsBy())
+	case reply.NoRoom != "":
+		return noRoomError(reply)
+	case g.isDetached() && m.needsRestartLocked(g): // the wait has used up too much of the time limit
+		g.state = detaching
+		m.restartLocked(g)
+	default:
+		g.extras.isRecorded = true
+		g.extras.mayBeStored = r.Lasts > wire.ShortLimit
+	}
+	return nil
+}
+
+func (m *Manager) beginGrantRecord(g *Grant) (*recording, *Request) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !g.isUnrecorded() {
+		return nil, nil
+	}
+	x := g.extras
+	r := m.beginRecordLocked(wire.RecordCall{Change: wire.LockAcquired, Fence: g.fence, Lasts: m.lastsFor(x.req)})
+	if r == nil {
+		x.isRecorded = true
+		return nil, nil
+	}
+	m.resumeLocked(g)
+	x.blocker = blocker{description: "it is granted, but the witness has not recorded it yet"}
+	return r, x.req
+}
+
+// recordGrant makes the call r for the given request. A grant that expired or lost its session
+// during the wait would start its cooldown, although no work has run. If the request has one,
+// recordGrant therefore gives up as soon as the witness fails, and before the grant can expire.
+func (m *Manager) recordGrant(ctx context.Context, r *recording, request *Request) (wire.RecordReply, error) {
+	if request.Cooldown == 0 {
+		return m.cfg.Successor.AwaitRecord(ctx, r.RecordCall)
+	}
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(request.Detached/3*2, base.Idle))
+	defer cancel()
+	return m.cfg.Successor.Record(ctx, r.RecordCall)
+}
+
+// giveBackLocked releases g's grant, which no caller has seen, and requests it again once the
+// witness works.
+func (m *Manager) giveBackLocked(g *Grant) {
+	if g.isDetached() { // the release must outlast the session
+		r := m.newReturnLocked(g)
+		m.addLocked(r)
+		m.enqueueLocked(r)
+	} else {
+		m.endUnknownLocked(g.seq, false)
+	}
+	m.terms.WitnessFails = true
+	m.askForTermsLocked()
+	m.retryLocked(g)
+}
+
+// recordExtension blocks until the witness covers a committed extension, after which h's lock lasts
+// for d, including its cooldown.
+func (m *Manager) recordExtension(ctx context.Context, h wire.Handle, d time.Duration) error {
+	r := m.beginRecord(wire.RecordCall{Change: wire.LockExtended, Origin: h.Origin, Fence: h.Fence, Lasts: d})
+	if r == nil {
+		return nil
+	}
+	reply, err := m.cfg.Successor.AwaitRecord(ctx, r.RecordCall)
+	if err != nil {
+		return fmt.Errorf("the witness has not recorded the new expiry: %w", err)
+	}
+	m.noteCovered(r, reply)
+	if reply.IsRefused { // the cluster has stopped using its witness, so the next extension fails
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.terms.Retention = wire.Refused
+	}
+	return noRoomError(reply)
+}
+
+// recordExtension is Manager.recordExtension for the holder's own grant.
+func (g *Grant) recordExtension(ctx context.Context, d time.Duration) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // also ends the child, which g would otherwise keep
-	err := g.m.recordExtension(g.Context(ctx), g.markRecorded(), d)
+	return g.extendError(g.m.recordExtension(g.Context(ctx), g.markStored(d), d))
+}
+
+// extendError returns the result of an Extend that has failed with err, which may be nil.
+func (g *Grant) extendError(err error) error {
+	g.m.mu.Lock()
+	defer g.m.mu.Unlock()
 	switch {
 	case err == nil:
 		return nil
-	case g.Err() != nil:
-		return g.notHeld("extend", g.Err())
+	case g.err != nil:
+		return g.notHeld("extend", g.err)
 	}
 	return fmt.Errorf("extend %q: %w", g.key, err)
 }
 
-// markRecorded notes that the record may name g from now on, and returns g's handle.
-func (g *Grant) markRecorded() wire.Handle {
+// markStored notes that g now lasts for d, and returns its handle.
+func (g *Grant) markStored(d time.Duration) wire.Handle {
 	g.m.mu.Lock()
 	defer g.m.mu.Unlock()
-	g.extras.isRecorded = true
+	g.extras.mayBeStored = g.extras.mayBeStored || d > wire.ShortLimit
 	return g.handleLocked()
 }
 
-// recordRelease waits briefly until the record no longer names the released grant g. Otherwise a
-// process that exits right after Unlock could leave the key locked for the rest of a long expiry.
-func (g *Grant) recordRelease(ctx context.Context) {
+// recordRelease is Manager.recordRelease for the holder's own grant, once the leader has released
+// it. isConfirmed is false if g was lost, so that at most its handle has released it.
+func (g *Grant) recordRelease(ctx context.Context, isConfirmed bool) {
+	if h, mayBeStored := g.releasedHandle(isConfirmed); mayBeStored && !g.async {
+		g.m.recordRelease(ctx, h.Fence)
+	}
+}
+
+func (g *Grant) releasedHandle(isConfirmed bool) (_ wire.Handle, mayBeStored bool) {
 	g.m.mu.Lock()
-	isNamed := g.extras.isRecorded && !g.async
-	g.m.mu.Unlock()
-	if !isNamed {
+	defer g.m.mu.Unlock()
+	x := g.extras
+	isReturned := x.detached != nil && x.detached.returned != nil && x.detached.returned.state == finished
+	return g.handleLocked(), (isConfirmed || isReturned) && (x.mayBeStored || g.kind == kindAdopt)
+}
+
+// recordRelease waits briefly until the witness no longer has the released lock whose handle has
+// the given token. Otherwise a process that exits right afterwards could leave the key locked for
+// the rest of a long expiry.
+func (m *Manager) recordRelease(ctx context.Context, fence uint64) {
+	if retention, isKnown := m.retention(); !isKnown || retention != wire.InWitness {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, returnWait)
 	defer cancel()
-	// The lock is released even if this fails, and the next heartbeat will drop it.
-	_ = g.m.cfg.Successor.AwaitRecord(ctx, wire.RecordCall{Change: wire.LockReleased, Fence: g.fence})
+	// The lock is released even if this fails, and the leader will drop it when it can.
+	_, _ = m.cfg.Successor.AwaitRecord(ctx, wire.RecordCall{Change: wire.LockReleased, Fence: fence})
 }

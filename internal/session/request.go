@@ -47,7 +47,9 @@ func (m *Manager) await(ctx context.Context, g *Grant) (err error) {
 		select {
 		case <-woken:
 			if g.outlasts {
-				m.awaitRecord(ctx, g)
+				if err := m.awaitRecord(ctx, g); err != nil {
+					return m.withdraw(g, err, time.Since(m.started)-began)
+				}
 			}
 			if taken, err := m.take(g, time.Since(m.started)-began); taken {
 				return err
@@ -115,7 +117,7 @@ func (m *Manager) take(g *Grant, waited time.Duration) (bool, error) {
 		if m.isDrained && g.measured {
 			return false, nil // CloseSession is about to withdraw the request
 		}
-		if g.needsRecord() {
+		if g.isUnrecorded() {
 			return false, nil
 		}
 		m.addClaimLocked(g)
@@ -196,7 +198,7 @@ func (m *Manager) takenLocked(g *Grant) {
 	x.req, x.options = nil, nil // a held grant is never requested again
 }
 
-// withdraw cancels g because the caller's context is done.
+// withdraw cancels g because the caller's context is done, or the cluster can't store g.
 func (m *Manager) withdraw(g *Grant, ended error, waited time.Duration) error {
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()
@@ -238,7 +240,7 @@ func (m *Manager) addLocked(g *Grant) {
 	m.reqs[g.seq] = g
 	m.peak = max(m.peak, len(m.reqs))
 	m.buildOptionsLocked(g)
-	m.applyBoundLocked(g)
+	m.applyTermsLocked(g)
 }
 
 // removeLocked marks g as finished and removes it from m.reqs.

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -162,11 +163,10 @@ func (m *Manager) inOrderLocked() []*Grant {
 	for _, g := range m.reqs {
 		all = append(all, g)
 	}
-	slices.SortFunc(all, func(a, b *Grant) int {
-		if a.seq < b.seq {
-			return -1
-		}
-		return 1
-	})
+	sortBySeq(all)
 	return all
+}
+
+func sortBySeq(all []*Grant) {
+	slices.SortFunc(all, func(a, b *Grant) int { return cmp.Compare(a.seq, b.seq) })
 }

@@ -23,6 +23,9 @@ func (g *Grant) Extend(ctx context.Context, ttl time.Duration) error {
 	if ttl == 0 {
 		return fmt.Errorf("extend %q: %w: the duration must not be 0", g.key, base.ErrInvalid)
 	}
+	if err := g.admitExtension(ctx, ttl); err != nil {
+		return err
+	}
 	committed, err := g.beginExtend(ttl)
 	if committed == nil {
 		return err
@@ -30,7 +33,23 @@ func (g *Grant) Extend(ctx context.Context, ttl time.Duration) error {
 	if err := g.awaitUpdate(ctx, "extend", committed); err != nil || !g.outlasts {
 		return err
 	}
-	return g.recordExtension(ctx, ttl)
+	return g.recordExtension(ctx, ttl+g.extras.cooldown)
+}
+
+// admitExtension is Manager.admitExtension for the holder's own grant.
+func (g *Grant) admitExtension(ctx context.Context, ttl time.Duration) error {
+	if !g.outlasts || !g.wasDetached() || !g.m.mayRefuse(g, ttl+g.extras.cooldown) {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // also ends the child, which g would otherwise keep
+	return g.extendError(g.m.admitExtension(g.Context(ctx), ttl+g.extras.cooldown))
+}
+
+func (g *Grant) wasDetached() bool {
+	g.m.mu.Lock()
+	defer g.m.mu.Unlock()
+	return g.isDetached()
 }
 
 // beginExtend starts changing the grant's deadline. For a detached grant, the leader must commit

@@ -5,6 +5,9 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // An unsafeCondition is a server or connection state in which a read may return a stale record, or
@@ -82,14 +85,14 @@ func newServer(ctx context.Context, conn *sql.Conn, dialect string) (server, err
 }
 
 // read runs a SELECT that returns one row, and fails if the machine that ran the query is in an
-// unsafe condition. It builds a first column that performs this check, and appends the caller's
-// SQL, which must be empty or begin with a comma.
+// unsafe condition. It builds a column that performs this check and one with the machine's time,
+// and appends the caller's SQL, which must be empty or begin with a comma.
 func (s server) read(ctx context.Context, rest string, args []any, into ...any) error {
 	query := "SELECT CASE"
 	for i, f := range s.unsafeConditions {
 		query += fmt.Sprintf(" WHEN %s THEN %d", f.condition, i)
 	}
-	query += " ELSE -1 END" + rest
+	query += " ELSE -1 END, " + Table{dialect: s.dialect}.now() + rest
 	switch s.dialect {
 	// The SQL comment makes Pgpool send the query to the primary.
 	case Postgres:
@@ -100,12 +103,14 @@ func (s server) read(ctx context.Context, rest string, args []any, into ...any) 
 		query += " FOR UPDATE"
 	}
 	var found int
-	if err := s.conn.QueryRowContext(ctx, query, args...).Scan(append([]any{&found}, into...)...); err != nil {
+	var now int64
+	if err := s.conn.QueryRowContext(ctx, query, args...).Scan(append([]any{&found, &now}, into...)...); err != nil {
 		return err
 	}
 	if found >= 0 && found < len(s.unsafeConditions) {
 		return s.unsafeConditions[found].err
 	}
+	base.ReportTime(ctx, time.UnixMilli(now), time.Millisecond)
 	return nil
 }
 

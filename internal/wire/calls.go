@@ -71,11 +71,9 @@ const (
 	// CallFollowGrant looks up a revoked grant, as CallQuery does, and also has the leader send
 	// MsgGrantEnded when that grant is released.
 	CallFollowGrant uint8 = 63
-	// CallRestate reports an earlier cluster's locks, as a list of Restored. The reply says whether
-	// the cluster is still in time to restore them.
-	CallRestate uint8 = 65
-	CallBound   uint8 = 66 // returns the Bound for an earlier cluster's unknown locks
-	CallRecord  uint8 = 67 // returns once the witness record covers a RecordCall
+	CallRestate     uint8 = 65 // sends a RestateCall and returns a RestateReply
+	CallTerms       uint8 = 66 // sends a TermsCall and returns the cluster's Terms
+	CallRecord      uint8 = 67 // sends a RecordCall and returns a RecordReply
 
 	MsgAttach      uint8 = 16 // attaches a session to this connection; see Link.Attach
 	MsgOps         uint8 = 17 // carries a batch of a session's operations to the leader

@@ -30,6 +30,8 @@ type ExtendReply struct {
 	Code Code
 	// Reason identifies the outdated server if Code is CodeOldServer.
 	Reason string
+	// Cooldown is the lock's cooldown in ms, which counts toward ShortLimit.
+	Cooldown int64
 }
 
 // Encode returns the reply to a CallExtend.
@@ -37,6 +39,7 @@ func (e ExtendReply) Encode() []byte {
 	w := NewWriter()
 	w.Uint(uint64(e.Code))
 	w.String(e.Reason)
+	w.Int(e.Cooldown)
 	return w.Bytes()
 }
 
@@ -44,5 +47,8 @@ func (e ExtendReply) Encode() []byte {
 func DecodeExtendReply(body []byte) (ExtendReply, error) {
 	r := NewReader(body)
 	e := ExtendReply{Code: Code(small(r)), Reason: r.Text(MaxReason)}
+	if r.More() {
+		e.Cooldown = r.Int()
+	}
 	return e, r.End()
 }

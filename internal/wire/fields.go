@@ -5,12 +5,12 @@ import "fmt"
 // Revision is incremented in each release, and rpc.Conn announces it to the peer.
 //
 //	 8  v1.0.0-rc.4 to v1.0.0-rc.7
-//	 9  v1.0.0-rc.8, which handles CallRestate, CallBound and CallRecord
-//	10  refuses revision 8
+//	 9  v1.0.0-rc.8, which handles CallRestate, CallTerms and CallRecord
+//	10  stores long locks in pages, and adds fields to those three calls and to ExtendReply
 const Revision = 10
 
-// RestoreRevision is the first Revision that handles CallRestate, CallBound and CallRecord.
-const RestoreRevision = 9
+// PagesRevision is the first Revision that stores long locks in pages.
+const PagesRevision = 10
 
 // MinRevision is the oldest Revision that may share a cluster with this release.
 const MinRevision = 9

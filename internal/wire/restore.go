@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"time"
 )
@@ -9,8 +8,8 @@ import (
 // Detached locks and cooldowns must outlast the cluster that granted them. This file has the types
 // that carry them to the next cluster, where raftfsm/restore.go recreates them.
 
-// MaxRestored is the most locks in one list. Even with the most and the longest keys, a list then
-// fits in a frame and in a log entry.
+// MaxRestored is the most locks in one command. Even with the most and the longest keys, they then
+// fit in a frame and in a log entry.
 const MaxRestored = 64
 
 // Restored describes a detached lock or a cooldown to the next cluster.
@@ -22,6 +21,10 @@ type Restored struct {
 	Check         UUID   // the original grant's Handle.Check, or NoHandle for a cooldown
 	Left          int64  // ms until it expires; more than 0
 	Cooldown      int64  // ms of cooldown that follow the expiry
+
+	// These two only describe the lock, and may be missing.
+	Holder string // the process that acquired it
+	Since  int64  // when it did, in µs since 1970
 }
 
 // NoHandle is a Restored.Check that no handle matches.
@@ -32,6 +35,15 @@ var NoHandle = UUID{1}
 func (h Handle) Check() UUID {
 	sum := sha256.Sum256([]byte(h.String()))
 	return UUID(sum[:len(UUID{})])
+}
+
+// IsCooldown reports whether l has no holder any more.
+func (l Restored) IsCooldown() bool { return l.Check == NoHandle }
+
+// Undescribed returns l without the fields that log format 4 can't store.
+func (l Restored) Undescribed() Restored {
+	l.Holder, l.Since = "", 0
+	return l
 }
 
 // Lasts returns for how many ms l keeps its keys locked, including its cooldown.
@@ -46,30 +58,65 @@ func (l Restored) After(d time.Duration) (_ Restored, remains bool) {
 	return l, l.Left > 0
 }
 
-// EncodeRestored appends a list of at most MaxRestored locks. The list is also stored in the log
-// and in the witness record.
+// Remaining returns what remains of the given locks once d has passed.
+func Remaining(locks []Restored, d time.Duration) (rest []Restored) {
+	for _, l := range locks {
+		if l, remains := l.After(d); remains {
+			rest = append(rest, l)
+		}
+	}
+	return rest
+}
+
+// EncodeRestored appends a list of locks. The list is also stored in the log and in the witness.
 func EncodeRestored(w *Writer, locks []Restored) {
 	w.Array(len(locks))
 	for _, l := range locks {
-		w.Array(8)
-		EncodeKeys(w, l.Keys)
-		w.Uint(uint64(l.Mode))
-		w.Uint(uint64(l.Limit))
-		w.Uint(uint64(l.Weight))
-		w.Uint(l.Fence)
-		w.UUID(l.Check)
-		w.Int(min(l.Left, MaxTime))
-		w.Int(l.Cooldown)
+		l.encode(w)
 	}
 }
 
-// DecodeRestored is the inverse of EncodeRestored.
-func DecodeRestored(r *Reader) (locks []Restored) {
-	for range r.Array(MaxRestored) {
+// Size returns how many bytes l takes in a list.
+func (l Restored) Size() int {
+	w := NewWriter()
+	l.encode(w)
+	return w.Len()
+}
+
+func (l Restored) encode(w *Writer) {
+	isDescribed := l.Holder != "" || l.Since != 0
+	if isDescribed {
+		w.Array(10)
+	} else {
+		w.Array(8)
+	}
+	EncodeKeys(w, l.Keys)
+	w.Uint(uint64(l.Mode))
+	w.Uint(uint64(l.Limit))
+	w.Uint(uint64(l.Weight))
+	w.Uint(l.Fence)
+	w.UUID(l.Check)
+	w.Int(min(l.Left, MaxTime))
+	w.Int(l.Cooldown)
+	if isDescribed {
+		w.String(l.Holder)
+		w.Int(l.Since)
+	}
+}
+
+// DecodeRestored is the inverse of EncodeRestored, for a list of at most limit locks.
+func DecodeRestored(r *Reader, limit int) (locks []Restored) {
+	for range r.Array(limit) {
 		f := r.Fields("restored lock", 8)
 		l := Restored{
 			Keys: DecodeKeys(r), Mode: Mode(small(r)), Limit: units(r), Weight: units(r),
 			Fence: r.Uint(), Check: r.UUID(), Left: r.Int(), Cooldown: r.Int(),
+		}
+		if f.More() {
+			l.Holder = r.Text(MaxName)
+		}
+		if f.More() {
+			l.Since = r.Int()
 		}
 		f.End()
 		if !l.isValid() {
@@ -90,103 +137,60 @@ func (l Restored) isValid() bool {
 	return hasMode && isIdentified && hasTimes
 }
 
-// ShortLimit separates short locks from long ones, by their expiry plus their cooldown. A caller
-// only waits for the witness record if its lock is long.
-const ShortLimit = time.Minute
-
-// A Bound limits the locks of an earlier cluster whose keys nobody knows. All fields are in ms. It
-// is the reply to CallBound, and is also stored in the witness record.
-type Bound struct {
-	Short int64 `json:"short,omitzero"` // how long the short locks could last
-	Long  int64 `json:"long,omitzero"`  // how long the long ones could last
-	Age   int64 `json:"age,omitzero"`   // how long ago they began to count down
+// RestateCall is the request of CallRestate: one part of a survivor's report.
+type RestateCall struct {
+	Locks []Restored // at most MaxRestored before PagesRevision
+	// Report is a random number that all parts of a report share, and HasMore is false in the last.
+	Report  uint64
+	HasMore bool
+	// IsFinal means that the locks' cluster has just committed its own end, as after losing a split
+	// brain. They are up to date, so they count even after the leader's grace period.
+	IsFinal bool
 }
 
-// Wait returns how much longer a request must wait whose lock would outlast its session by d. The
-// key's earlier holder ran the same code, so we assume that it asked for the same duration. The
-// result is negative if the wait has passed, and false is returned if there never was one.
-func (b Bound) Wait(d time.Duration) (_ time.Duration, applies bool) {
-	limit := b.Long
-	if d <= ShortLimit {
-		limit = max(limit, b.Short)
-	}
-	return min(d, time.Duration(limit)*time.Millisecond) - time.Duration(b.Age)*time.Millisecond, limit > 0
-}
+// MaxRestated is the most locks in a RestateCall.
+const MaxRestated = 64 * MaxRestored
 
-// Left returns how much longer any of the locks may last.
-func (b Bound) Left() time.Duration {
-	return time.Duration(max(0, b.Short-b.Age, b.Long-b.Age)) * time.Millisecond
-}
-
-// After returns b as it is once d has passed. That is the zero Bound if all its locks have expired.
-func (b Bound) After(d time.Duration) Bound {
-	b.Age += d.Milliseconds()
-	if b.Left() == 0 {
-		return Bound{}
-	}
-	return b
-}
-
-// Merge returns a Bound that covers what remains of both b and other. It starts now, unless one of
-// them is zero: callers that have waited out the other one needn't wait again.
-func (b Bound) Merge(other Bound) Bound {
-	if b == (Bound{}) || other == (Bound{}) {
-		return cmp.Or(b, other)
-	}
-	return Bound{Short: max(0, b.Short-b.Age, other.Short-other.Age), Long: max(0, b.Long-b.Age, other.Long-other.Age)}
-}
-
-// Encode returns the reply to CallBound.
-func (b Bound) Encode() []byte {
+// Encode returns the body of a CallRestate.
+func (c RestateCall) Encode() []byte {
 	w := NewWriter()
-	w.Int(b.Short)
-	w.Int(b.Long)
-	w.Int(b.Age)
+	EncodeRestored(w, c.Locks)
+	w.Uint(c.Report)
+	w.Bool(c.HasMore)
+	w.Bool(c.IsFinal)
 	return w.Bytes()
 }
 
-// DecodeBound is the inverse of Encode.
-func DecodeBound(body []byte) (Bound, error) {
+// DecodeRestateCall is the inverse of Encode.
+func DecodeRestateCall(body []byte) (RestateCall, error) {
 	r := NewReader(body)
-	b := Bound{Short: r.Int(), Long: r.Int(), Age: r.Int()}
-	return b, r.End()
-}
-
-// LockChange is what has happened to the lock in a RecordCall.
-type LockChange uint8
-
-// The values are part of the protocol.
-const (
-	LockAcquired LockChange = 1
-	LockExtended LockChange = 2
-	LockReleased LockChange = 3
-)
-
-// RecordCall is the request of CallRecord. It describes a committed change of a long lock.
-type RecordCall struct {
-	Change LockChange
-	Origin Origin // the Origin and Fence of the lock's handle
-	Fence  uint64
-	Time   int64 // the lock's new duration in ms; 0 for LockReleased
-}
-
-// Encode returns the body of a CallRecord.
-func (c RecordCall) Encode() []byte {
-	w := NewWriter()
-	w.Uint(uint64(c.Change))
-	w.Uint(c.Origin.Session)
-	w.Uint(c.Origin.Seq)
-	w.Uint(c.Fence)
-	w.Int(min(c.Time, MaxTime))
-	return w.Bytes()
-}
-
-// DecodeRecordCall is the inverse of Encode.
-func DecodeRecordCall(body []byte) (RecordCall, error) {
-	r := NewReader(body)
-	c := RecordCall{Change: LockChange(small(r)), Origin: Origin{Session: r.Uint(), Seq: r.Uint()}, Fence: r.Uint(), Time: r.Int()}
-	if c.Change < LockAcquired || c.Change > LockReleased || !timeOK(c.Time) {
-		r.Fail("an invalid change of a lock")
+	c := RestateCall{Locks: DecodeRestored(r, MaxRestated)}
+	if r.More() {
+		c.Report, c.HasMore, c.IsFinal = r.Uint(), r.Bool(), r.Bool()
 	}
 	return c, r.End()
+}
+
+// RestateReply is the reply to CallRestate.
+type RestateReply struct {
+	IsInTime bool // the cluster is still restoring locks
+	// IsListed means that the witness has the earlier cluster's long locks and its jobs, so survivors
+	// have nothing to add but short locks.
+	IsListed bool
+}
+
+// Encode returns the body of the reply.
+func (a RestateReply) Encode() []byte {
+	w := NewWriter()
+	w.Bool(a.IsInTime)
+	w.Bool(a.IsListed)
+	return w.Bytes()
+}
+
+// DecodeRestateReply is the inverse of Encode.
+func DecodeRestateReply(body []byte) (RestateReply, error) {
+	r := NewReader(body)
+	a := RestateReply{IsInTime: r.Bool()}
+	a.IsListed = r.More() && r.Bool()
+	return a, r.End()
 }

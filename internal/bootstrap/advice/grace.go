@@ -21,6 +21,8 @@ func Delay(l rules.GraceInputs, d rules.GraceDecision, c Clock, witnessFailure e
 	switch {
 	case d.State == rules.AwaitingExpiry:
 		return text + "; the wait ends at " + c.text(d.End) + ", once any locks from a previous cluster have expired"
+	case d.State == rules.AwaitingReports:
+		return text + ": it is restoring the previous cluster's detached locks and cooldowns; no action is needed"
 	case d.State == rules.AwaitingRecord:
 		return DelayByWitness(cmp.Or(witnessFailure, errors.New("the leader has not yet read the witness")))
 	case d.Blocker == rules.NoBlocker:

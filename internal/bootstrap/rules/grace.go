@@ -1,6 +1,9 @@
 package rules
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // This file decides when a new cluster, or one that resumes from disk, may start granting locks.
 // All of the conditions are in GraceState.Next.
@@ -34,9 +37,10 @@ type LeaderState uint8
 // The leader's states. A leader that isn't granting locks yet returns to CallingRoll whenever a
 // roll call fails.
 const (
-	CallingRoll    LeaderState = iota // another cluster may be granting locks
-	AwaitingExpiry                    // no other cluster is granting, but old locks may be held
-	AwaitingRecord                    // the leader must first read the old locks' TTL from the record
+	CallingRoll     LeaderState = iota // another cluster may be granting locks
+	AwaitingExpiry                     // no other cluster is granting, but old locks may be held
+	AwaitingReports                    // a survivor is still reporting the old detached locks
+	AwaitingRecord                     // the leader must first read the old locks' TTL from the record
 	Granting
 )
 
@@ -70,6 +74,10 @@ type GraceInputs struct {
 
 	LongestTTL time.Duration // the longest SessionTTL that any member announces
 	HeldUntil  time.Time     // when the locks reported by other clusters expire, or zero
+	// ShortLocksEnd is when the short detached locks and cooldowns expire that the witness record
+	// mentions, or zero.
+	ShortLocksEnd time.Time
+	IsRestoring   bool // a survivor is in the middle of reporting an earlier cluster's locks
 
 	HasWitness      bool // this process has a Config.Witness
 	SomeLackWitness bool // a member that may vote has no Config.Witness
@@ -151,8 +159,11 @@ func (w GraceState) Next(l GraceInputs) (GraceState, GraceDecision) {
 	if len(roll.Failed()) > 0 && !roll.ReformConfirmed {
 		w.SilentAt = l.Now
 	}
-	if end := w.expiry(l); end.After(l.Now) {
+	if end := slices.MaxFunc([]time.Time{w.expiry(l), l.ShortLocksEnd}, time.Time.Compare); end.After(l.Now) {
 		return w, GraceDecision{State: AwaitingExpiry, End: end}
+	}
+	if l.IsRestoring {
+		return w, GraceDecision{State: AwaitingReports}
 	}
 	// If we inherited the witness lease from an earlier leader, we may not have read our cluster's
 	// witness record yet. Wait until it has been read, because the grace period depends on the

@@ -120,6 +120,7 @@ func (c Cluster) Released(was Record, own Settings) Record {
 	r := c.Blank(was, own)
 	r.State = Released
 	r.RecentJobs, r.OmittedJobs = nil, 0 // heartbeats stop, so this job state would go stale
+	r.Detached = r.Detached.withoutPages()
 	return r
 }
 

@@ -1,154 +1,168 @@
 package witness
 
 import (
-	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Each heartbeat of an in-memory cluster describes its detached locks and cooldowns, so that the
-// next cluster can honor them. The record only has room to name the longest. A bound covers all
-// others, including those that are granted before the next heartbeat.
-//
-// See tests/model/restore.pml.
+// An in-memory cluster keeps its long detached locks and cooldowns in the witness, so that the next
+// cluster can restore them. A few are in the record itself, and the others in pages (page.go). This
+// file has the record's part. Package lockpages keeps both up to date.
 
-const (
-	// MaxNamed is the room for named locks in bytes. In the record's base64, that is 2 KiB.
-	MaxNamed = 1536
+// MaxNamed is the room for locks in the record itself, in bytes. In base64, that is 3 KiB.
+const MaxNamed = 2304
 
-	// maxClockSkew is how far the next cluster's clock may be ahead of the writer's. Only the clocks
-	// can tell how long nothing has run, and we deduct this much less from each lock.
-	maxClockSkew = time.Minute
-)
+// oneClockMargin is how far the date in a record without a Series may be behind, because
+// v1.0.0-rc.8 takes it from the writer's clock alone.
+const oneClockMargin = time.Minute
 
 // Detached describes the locks that outlast a cluster. The zero value means that there are none.
+//
+// v1.0.0-rc.8 only knows the fields of the first group, and drops the others when it writes.
 type Detached struct {
 	Cluster wire.UUID // the cluster that has the locks
 	// Until is the latest time at which the cluster could grant or extend a lock without writing
-	// another heartbeat, on the writer's wall clock. All durations count from then.
+	// another heartbeat. The durations in the record count from then.
 	Until time.Time
-
-	Named   []NamedLock // longest first
-	Unnamed wire.Bound  // for the cluster's other locks
+	Named []wire.Restored // the locks in the record itself
+	// Unnamed covers all other locks. Only a reader that finds no Series needs it.
+	Unnamed wire.Bound
 	// Earlier is the bound that the cluster has inherited, and for which its own callers must wait.
-	Earlier       wire.Bound
-	EarlierMargin time.Duration // like NamedLock.Margin
+	Earlier wire.Bound
+
+	Short time.Duration // how long the short locks may last
+	Pages int           // the other long locks are in the pages from 1 to this number
+	Stamp
+	Date time.Time // when the series had the Stamp's uptime
+	// Unlisted covers the locks that v1.0.0-rc.8 has handed out, and that are in no page.
+	Unlisted wire.Bound
+	// IsWhole means that the record and its pages have every long lock that a caller has learned of.
+	IsWhole bool
 }
 
-// A NamedLock is a lock that the record names.
-type NamedLock struct {
-	wire.Restored
-	// Margin is how much of the lock's time only allows for clock skew, because it was restored and
-	// hasn't been extended since. If each new cluster added a margin of its own, the lock would never
-	// expire in a program that runs for a moment every minute.
-	Margin time.Duration
+// A Stamp tells how old a page is without trusting a date.
+type Stamp struct {
+	// Series is chosen by the first cluster that finds none in the record, and kept by its successors.
+	// A page of another series is left over from a record that was deleted.
+	Series wire.UUID
+	// Uptime is the age of the series, less any time that no leader could measure. It never runs
+	// faster than real time.
+	Uptime time.Duration
 }
 
-// storedDetached is the JSON form of Detached.
+// Idle returns how much of the record's durations has passed. The reader knows that it is now or
+// later, and passes zero if it doesn't know the date.
+func (d Detached) Idle(now time.Time) time.Duration {
+	if d.Series.IsZero() {
+		return max(0, now.Sub(d.Until.Add(oneClockMargin)))
+	}
+	return max(0, now.Sub(d.Until))
+}
+
+// UptimeAt returns the uptime with which a reader continues the series. now is as for Idle.
+func (d Detached) UptimeAt(now time.Time) time.Duration {
+	if d.Date.IsZero() {
+		return d.Uptime
+	}
+	return d.Uptime + max(0, now.Sub(d.Date))
+}
+
+// BoundAt returns the bound that the next cluster inherits. now is as for Idle.
+func (d Detached) BoundAt(now time.Time) wire.Bound {
+	unknown := d.Unlisted
+	if d.Series.IsZero() {
+		unknown = d.Unnamed
+	}
+	return d.Earlier.After(d.Idle(now)).Merge(unknown.After(d.Idle(now)))
+}
+
+// MayHidePages reports whether v1.0.0-rc.8 may have dropped the number of pages.
+func (d Detached) MayHidePages() bool { return d.Series.IsZero() && d.Unnamed.Long > 0 }
+
+// withoutPages returns what remains valid of d when heartbeats have stopped updating it, or when it
+// is only a process's old copy of a deleted record. The pages may have changed or gone since.
+func (d Detached) withoutPages() Detached {
+	if d.Series.IsZero() {
+		return d
+	}
+	return Detached{Cluster: d.Cluster, Until: d.Until, Unnamed: d.Unlisted, Earlier: d.Earlier, Short: d.Short}
+}
+
+// storedDetached is the JSON form of Detached. Durations are in ms.
 type storedDetached struct {
 	Cluster string     `json:"cluster"`
-	Until   int64      `json:"until"`            // in Unix seconds
-	Named   []byte     `json:"named,omitzero"`   // as wire.EncodeRestored writes them
-	Margins []int64    `json:"margins,omitzero"` // of the named locks, in ms; nil if all are 0
+	Until   int64      `json:"until"`          // in Unix seconds
+	Named   []byte     `json:"named,omitzero"` // as wire.EncodeRestored writes them
 	Unnamed wire.Bound `json:"unnamed,omitzero"`
 	Earlier wire.Bound `json:"earlier,omitzero"`
 
-	EarlierMargin int64 `json:"earlierMargin,omitzero"` // in ms
+	Short    int64      `json:"short,omitzero"`
+	Pages    int        `json:"pages,omitzero"`
+	Series   string     `json:"series,omitzero"`
+	Uptime   int64      `json:"uptime,omitzero"`
+	Date     int64      `json:"date,omitzero"` // in Unix milliseconds
+	Unlisted wire.Bound `json:"unlisted,omitzero"`
+	IsWhole  bool       `json:"whole,omitzero"`
 }
 
 func (d Detached) stored() *storedDetached {
-	// Even an empty list is stored, because it tells a later leader that there is no bound.
-	if d.Cluster.IsZero() && len(d.Named) == 0 && d.Unnamed == (wire.Bound{}) && d.Earlier == (wire.Bound{}) {
+	if d.Cluster.IsZero() {
 		return nil
 	}
 	s := &storedDetached{
-		Cluster: idText(d.Cluster), Until: d.Until.Unix(), Named: encodeNamed(d.Named),
-		Unnamed: d.Unnamed, Earlier: d.Earlier, EarlierMargin: d.EarlierMargin.Milliseconds(),
+		Cluster: idText(d.Cluster), Until: d.Until.Add(time.Second - 1).Unix(), Named: encodeLocks(d.Named),
+		Unnamed: d.Unnamed, Earlier: d.Earlier, Short: d.Short.Milliseconds(), Pages: d.Pages,
+		Series: idText(d.Series), Uptime: d.Uptime.Milliseconds(), Unlisted: d.Unlisted, IsWhole: d.IsWhole,
 	}
-	if slices.ContainsFunc(d.Named, func(l NamedLock) bool { return l.Margin > 0 }) {
-		for _, l := range d.Named {
-			s.Margins = append(s.Margins, l.Margin.Milliseconds())
-		}
+	if !d.Date.IsZero() {
+		s.Date = d.Date.Add(time.Millisecond - 1).UnixMilli()
 	}
 	return s
-}
-
-// WithoutMargins returns the given locks as a cluster restores them.
-func WithoutMargins(named []NamedLock) (locks []wire.Restored) {
-	for _, l := range named {
-		locks = append(locks, l.Restored)
-	}
-	return locks
-}
-
-func encodeNamed(named []NamedLock) []byte {
-	if len(named) == 0 {
-		return nil
-	}
-	w := wire.NewWriter()
-	wire.EncodeRestored(w, WithoutMargins(named))
-	return w.Bytes()
 }
 
 func (s *storedDetached) decode() (d Detached, err error) {
 	if s == nil {
 		return d, nil
 	}
-	d = Detached{Until: time.Unix(s.Until, 0), Unnamed: s.Unnamed, Earlier: s.Earlier, EarlierMargin: time.Duration(s.EarlierMargin) * time.Millisecond}
-	if d.Cluster, err = wire.ParseUUID(s.Cluster); err != nil || len(s.Named) == 0 {
+	d = Detached{
+		Until: time.Unix(s.Until, 0), Unnamed: s.Unnamed, Earlier: s.Earlier,
+		Short: min(millis(s.Short), wire.ShortLimit), Pages: min(max(0, s.Pages), MaxPages),
+		Stamp: Stamp{Uptime: millis(s.Uptime)}, Unlisted: s.Unlisted, IsWhole: s.IsWhole,
+	}
+	if s.Date > 0 {
+		d.Date = time.UnixMilli(s.Date)
+	}
+	if d.Series, err = parseID("series", s.Series); err != nil {
 		return d, err
 	}
-	r := wire.NewReader(s.Named)
-	for i, l := range wire.DecodeRestored(r) {
-		d.Named = append(d.Named, NamedLock{Restored: l})
-		if i < len(s.Margins) {
-			d.Named[i].Margin = time.Duration(s.Margins[i]) * time.Millisecond
-		}
+	if d.Cluster, err = wire.ParseUUID(s.Cluster); err != nil {
+		return d, err
 	}
-	return d, r.End()
+	d.Named, err = decodeLocks(s.Named, wire.MaxRestored)
+	return d, err
 }
 
-// Add names l if there is room, and otherwise raises the bound to cover it. It reports whether it
-// has named l.
-func (d *Detached) Add(l NamedLock) (isNamed bool) {
-	if more := append(d.Named, l); len(more) <= wire.MaxRestored && len(encodeNamed(more)) <= MaxNamed {
-		d.Named = more
-		return true
+func encodeLocks(locks []wire.Restored) []byte {
+	if len(locks) == 0 {
+		return nil
 	}
-	d.Cover(time.Duration(l.Lasts()) * time.Millisecond)
-	return false
+	w := wire.NewWriter()
+	wire.EncodeRestored(w, locks)
+	return w.Bytes()
 }
 
-// Cover raises the bound so that it covers any lock of up to the given duration.
-func (d *Detached) Cover(duration time.Duration) {
-	d.Unnamed.Short = max(d.Unnamed.Short, min(duration, wire.ShortLimit).Milliseconds())
-	if duration > wire.ShortLimit {
-		d.Unnamed.Long = max(d.Unnamed.Long, duration.Milliseconds())
+func decodeLocks(data []byte, limit int) ([]wire.Restored, error) {
+	if len(data) == 0 {
+		return nil, nil
 	}
+	r := wire.NewReader(data)
+	locks := wire.DecodeRestored(r, limit)
+	return locks, r.End()
 }
 
-// Inherit returns what remains of d for the next cluster, whose wall clock shows now. The result
-// names the locks to restore, and its Earlier bound covers all others.
-func (d Detached) Inherit(now time.Time) (next Detached) {
-	// split divides the idle time and an earlier margin into what has passed for certain, and the new
-	// margin.
-	split := func(earlier time.Duration) (passed, margin time.Duration) {
-		total := max(0, now.Sub(d.Until)) + earlier
-		margin = min(total, maxClockSkew)
-		return total - margin, margin
-	}
-	for _, l := range d.Named {
-		passed, margin := split(l.Margin)
-		if rest, remains := l.After(passed); remains {
-			next.Named = append(next.Named, NamedLock{rest, margin})
-		}
-	}
-	passed, margin := split(d.EarlierMargin)
-	next.Earlier, next.EarlierMargin = d.Earlier.After(passed), margin
-	passed, margin = split(0)
-	if unnamed := d.Unnamed.After(passed); unnamed != (wire.Bound{}) {
-		next.Earlier, next.EarlierMargin = next.Earlier.Merge(unnamed), margin
-	}
-	return next
+// millis converts a stored duration, which may be out of range.
+func millis(ms int64) time.Duration {
+	const century = 100 * 365 * 24 * time.Hour
+	return time.Duration(min(max(0, ms), century.Milliseconds())) * time.Millisecond
 }

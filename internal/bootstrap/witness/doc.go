@@ -169,8 +169,8 @@
 //     cloned. As a safeguard, proofs only match if they are for the same advertised address,
 //     except on loopback (provenAt in package lifecycle).
 //
-// The argument covers ordinary locks, which expire with their session. The grace period doesn't
-// wait for detached locks and cooldowns. The next cluster restores those instead (detached.go).
+// The argument covers ordinary locks, which expire with their session. Package lockpages has the
+// one for detached locks and cooldowns.
 //
 // The Spin models in tests/model check these rules, and cases.txt shows what breaks without each
 // one. See takeover.pml and lease.pml for the timeline, passing.pml for shared leases,

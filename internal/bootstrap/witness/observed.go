@@ -114,6 +114,7 @@ func (s ObservedRecord) Observe(r Result) ObservedRecord {
 	next.behindNotice = r.Record.IsNotice() && !s.Vacant()
 	if r.Version == "" || next.behindNotice {
 		r.Record = s.Record
+		r.Record.Detached = s.Detached.withoutPages()
 	}
 	next.Record = r.Record
 	next.Version = r.Version

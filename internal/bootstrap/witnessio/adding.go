@@ -8,6 +8,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
+	"github.com/godistlock/distlock/internal/bootstrap/lockpages"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/leader"
@@ -114,12 +115,16 @@ func SetWitness(ctx context.Context, term *leader.Term, on bool) error {
 // PrepareFirstGrant gets the witness ready for a new cluster's first grant. It adds the witness if
 // p says so, advances the fencing tokens, and writes a heartbeat. It does nothing if p is
 // rules.NoPreparation. The given record must be the one from which the caller computed the grace
-// period and p.
-func (w *Witness) PrepareFirstGrant(ctx context.Context, term *leader.Term, p rules.WitnessAction, judged witness.ObservedRecord) error {
+// period and p. The result is zero if the cluster may grant locks.
+//
+// Invariant: the earlier cluster's long locks are restored, and its short ones have expired, before
+// the heartbeat that precedes the first grant.
+func (w *Witness) PrepareFirstGrant(ctx context.Context, term *leader.Term, p rules.WitnessAction, judged witness.ObservedRecord) lockpages.Wait {
 	if p == rules.NoPreparation {
-		return nil
+		return lockpages.Wait{}
 	}
-	return w.withCallLock(ctx, func() error {
+	keeper := w.KeeperOf(term)
+	err := w.withCallLock(ctx, func() error {
 		if p == rules.AddWitness {
 			// Add the witness based on the record that the grace period was computed from, not the one that
 			// this read returns. If the record has changed since, the swap then fails, and the next grace
@@ -131,8 +136,21 @@ func (w *Witness) PrepareFirstGrant(ctx context.Context, term *leader.Term, p ru
 				return err
 			}
 		}
-		return w.coverFences(ctx, term)
+		if keeper.HasBegun() {
+			return nil
+		}
+		return w.heartbeat(ctx, term)
 	})
+	if err != nil {
+		return lockpages.Wait{Reason: err, IsBlocked: true}
+	}
+	brief, cancel := context.WithTimeout(ctx, base.RefreshInterval)
+	defer cancel()
+	if wait := keeper.AwaitRestore(brief); wait.Reason != nil {
+		return wait
+	}
+	err = w.withCallLock(ctx, func() error { return w.coverFences(ctx, term) })
+	return lockpages.Wait{Reason: err, IsBlocked: err != nil}
 }
 
 // coverFences advances a new cluster's fencing tokens past those of all earlier clusters, restores

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -26,7 +27,9 @@ type Client struct {
 	Spawner *base.Spawner
 	Logger  *slog.Logger // may be nil
 
-	calls callList
+	calls     callList
+	clock     atomic.Pointer[storeClock] // nil until the Store has reported its time
+	restricts chan struct{}              // signalled if the Store only allows listed names; may be nil
 
 	mu   sync.Mutex // guards risk
 	risk string
@@ -35,6 +38,7 @@ type Client struct {
 // Reply is the result of one call.
 type Reply struct {
 	Record witness.Record // the stored record after the call
+	Data   []byte         // instead of Record, if the call has loaded a page
 	// Version is "" if a Load found no record, or if a Swap found a different version.
 	Version string
 	Err     error // if set, a Swap may or may not have been applied
@@ -48,6 +52,7 @@ func (c *Client) Load(ctx context.Context, lifetime time.Duration, done func(Rep
 
 func (c *Client) load(cl *call, done func(Reply)) {
 	c.begin(cl, "Load", done, func(ctx context.Context) Reply {
+		ctx = base.WithRestrictionReport(ctx, func() { base.Wake(c.restricts) })
 		data, version, err := c.Store.Load(ctx, c.Group)
 		switch {
 		case err != nil:
@@ -109,6 +114,10 @@ func (c *Client) begin(cl *call, name string, done func(Reply), invoke func(cont
 	}
 	lifetime := cl.limits.Lifetime
 	ctx, cancel := context.WithTimeout(base.WithEarlierCalls(cl.ctx, func() int { return c.calls.earlier(cl) }), lifetime)
+	began := time.Now()
+	ctx = base.WithTimeReport(ctx, func(shown time.Time, resolution time.Duration) {
+		c.clock.Store(&storeClock{shown: shown, resolution: resolution, began: began})
+	})
 	c.Spawner.Go(func() { // exits when ctx is done, if the Store honors its contract
 		var reply Reply
 		guard(name, func() error {

@@ -14,6 +14,8 @@
 //   - Follow (follow.go): a process with a leader gets the lease, and verifies its witness.
 //   - Lead (lead.go): the leader renews the lease with heartbeats and adds the witness (adding.go).
 //
+// The leader's lockpages.Keeper stores the detached locks (locks.go), through pages.go.
+//
 // A departing process makes one final write (shutdown.go). All writes go through write.go and all
 // calls through calls.go. Client and PlatformClient isolate the process from user code.
 package witnessio

@@ -58,7 +58,9 @@ func (w *Witness) Lead(term *leader.Term) {
 	}
 	w.invalidateSeen() // another leader may have written since our last read
 	defer w.forgetJobs(term)
-	defer w.locks.CompareAndSwap(w.locksOf(term), nil)
+	keeper := w.KeeperOf(term)
+	defer w.keeper.CompareAndSwap(keeper, nil)
+	term.Go(func() { keeper.Run(ctx) }) // exits when ctx is done
 	var handingOver atomic.Bool
 	var clashLog base.LogLimiter
 	for warned := false; ; {
@@ -199,9 +201,8 @@ func (w *Witness) heartbeat(ctx context.Context, term *leader.Term) error {
 		next := writeOf(witness.Beating, c, c.NextHeartbeat(was.Record, l))
 		next.times = times
 		var locksStored func()
-		if next.Record.Detached, locksStored, err = w.listLocks(ctx, term, was, next.Record.Timeout); err != nil {
-			return write{}, err
-		}
+		isInGrace := !c.Open || c.InGracePeriod && !l.AboutToGrant
+		next.Record.Detached, locksStored = w.KeeperOf(term).List(was.Detached, next.Record.Timeout, isInGrace)
 		next.acknowledged = func() {
 			locksStored()
 			w.heartbeats.acknowledge(number)

@@ -57,7 +57,8 @@ func (w *Witness) EndCleanly(ctx context.Context) {
 func endingCluster(view *raftfsm.View) witness.Cluster {
 	c := clusterOf(view)
 	view.EachHolder("", true, func(g raftfsm.GrantInfo) bool {
-		c.HoldsLocks = g.Session != 0
+		_, isLive := view.Session(g.Session) // a closed session's locks take several entries to leave it
+		c.HoldsLocks = isLive || !g.Detached
 		return !c.HoldsLocks
 	})
 	return c
@@ -90,20 +91,15 @@ func (w *Witness) HandleEnd(ctx context.Context, term *leader.Term) error {
 	// would overwrite the record's saved jobs with an incomplete set.
 	case w.node.IsRestoringJobs():
 		return nil
-	// A process that stays may hold a lock that doesn't fit in the record, such as one that was
-	// restored. It can only restate that lock in a grace period, which a clean shutdown skips.
-	case c.Sessions > 0 && !canNameAll(term.View()):
-		return nil
 	}
+	keeper := w.KeeperOf(term)
+	keeper.Flush(ctx)
 	if _, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number}); err != nil {
 		return err
 	}
 	saved, lost := jobs.Save(term.View(), w.cfg.WallClock())
 	lost.Log(w.cfg.Logger, jobs.RecordFull)
-	locks, _, err := w.listLocks(ctx, term, w.LastSeen(), 0)
-	if err != nil {
-		return err
-	}
+	locks := keeper.Last(w.LastSeen().Detached)
 	w.cleanEnd.Store(&cleanEnd{cluster: endingCluster(term.View()), jobs: saved, locks: locks})
 	return w.withCallLock(ctx, func() error { return w.recordEnd(ctx) })
 }

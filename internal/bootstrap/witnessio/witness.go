@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/lockpages"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
@@ -26,9 +27,10 @@ type Witness struct {
 	membership *membership.Manager
 	fenceClock *leader.FenceClock
 
-	client   *Client   // nil without a witness
-	platform *platform // nil without a platform
-	began    time.Time // when this process started
+	client   *Client     // nil without a witness
+	pages    *pageClient // nil without a witness
+	platform *platform   // nil without a platform
+	began    time.Time   // when this process started
 
 	// Lease is the lease from this process's latest heartbeat, or from its leader's latest report.
 	Lease *Lease
@@ -38,9 +40,9 @@ type Witness struct {
 	callLock     chan struct{}
 	heartbeats   heartbeatState
 	descriptions descriptions
-	cleanEnd     atomic.Pointer[cleanEnd]  // nil until this process commits a termination
-	jobReader    atomic.Pointer[jobReader] // reads jobs for the latest term's heartbeats; or nil
-	locks        atomic.Pointer[termLocks] // the latest term's detached locks; or nil
+	cleanEnd     atomic.Pointer[cleanEnd]         // nil until this process commits a termination
+	jobReader    atomic.Pointer[jobReader]        // for the latest term's heartbeats; or nil
+	keeper       atomic.Pointer[lockpages.Keeper] // the latest term's; or nil
 
 	hasSoughtNamesakes bool // checkNamesakes has found none of ours; guarded by callLock
 
@@ -60,7 +62,7 @@ type Witness struct {
 func New(ctx context.Context, cfg Config, d Deps) *Witness {
 	return &Witness{
 		ctx: ctx, cfg: cfg, host: d.Host, node: d.Node, raft: d.Replica, peers: d.Peers, membership: d.Membership, fenceClock: d.FenceClock,
-		client: newClient(cfg), platform: newPlatform(cfg), began: time.Now(),
+		client: newClient(cfg), pages: newPageClient(cfg), platform: newPlatform(cfg), began: time.Now(),
 		Lease: &Lease{Clock: cfg.Clock}, callLock: make(chan struct{}, 1),
 		heartbeats: heartbeatState{urgent: make(chan struct{}, 1), requested: make(chan struct{}, 1), onAck: make(chan struct{})},
 	}
@@ -70,7 +72,7 @@ func newClient(cfg Config) *Client {
 	if cfg.Store == nil {
 		return nil
 	}
-	return &Client{Store: cfg.Store, Group: cfg.Group, Spawner: cfg.Spawner, Logger: cfg.Logger}
+	return &Client{Store: cfg.Store, Group: cfg.Group, Spawner: cfg.Spawner, Logger: cfg.Logger, restricts: make(chan struct{}, 1)}
 }
 
 // IsConfigured reports whether this process has a witness.

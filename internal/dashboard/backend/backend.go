@@ -93,6 +93,7 @@ type Backend struct {
 	refusal atomic.Pointer[string]
 
 	witnessOutage atomic.Pointer[diagnose.WitnessOutage] // the last completed outage
+	refusedLock   atomic.Pointer[refusedLock]            // the latest; nil if there was none
 
 	served        *cache[diagnose.Overview] // the overview that HTTP clients get
 	built         *cache[[]byte]            // the leader's encoded response to requests for facts

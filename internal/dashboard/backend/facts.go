@@ -72,7 +72,7 @@ func (b *Backend) termFacts(term *leader.Term, committed uint64, members []membe
 	v.Setup = b.setup.Load()
 	v.Witness = b.bootstrap.witness()
 	v.WitnessOutage = b.witnessOutage.Load()
-	v.DetachedWait = b.bootstrap.Witness.BoundLeft(term)
+	b.addLongLocks(&v, term)
 	addLocks(&v, state, b.cfg.Hooks.WallClock())
 	v.Reports = b.ledger.sum(state, b.cfg.Hooks.WallClock())
 	addJobs(&v, state, b.cfg.Hooks.WallClock())

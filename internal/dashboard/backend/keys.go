@@ -174,6 +174,7 @@ func holderOf(state *raftfsm.View, g raftfsm.GrantInfo) diagnose.Holder {
 		Detached: g.Detached, Revoked: g.Revoked,
 	}
 	if g.Detached {
+		h.Process = g.EarlierHolder
 		if session, isLive := state.Session(g.Session); isLive {
 			h.Process = session.Name
 		}

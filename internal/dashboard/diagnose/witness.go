@@ -249,15 +249,3 @@ func (v *Facts) witnessLacks() {
 		v.warn("the witness is not in use yet", f)
 	}
 }
-
-// detachedWait explains why calls wait for keys that the page shows as free.
-func (v *Facts) detachedWait() {
-	if v.DetachedWait > 0 {
-		v.inform(Finding{
-			ID: "detached-wait",
-			Text: "Calls with Detached or Cooldown may wait until " + v.clock(v.At.Add(v.DetachedWait)) +
-				", even for a free key, because the previous cluster may have left locks that it didn't record.",
-			Help: "No call waits for longer than its own duration, and other locks aren't affected. A DataDir avoids this wait.",
-		})
-	}
-}

@@ -403,9 +403,14 @@ func (j *checker) witness() {
 		return
 	}
 	groups, leases := []string{"coordination.k8s.io"}, []string{"leases"}
+	var pages []string
+	for i := range 24 {
+		pages = append(pages, fmt.Sprint(j.command["group"], ".locks-", i+1))
+	}
 	if !reflect.DeepEqual(j.role.Rules, []rbacv1.PolicyRule{
 		{APIGroups: groups, Resources: leases, Verbs: []string{"create"}},
 		{APIGroups: groups, Resources: leases, Verbs: []string{"get", "patch"}, ResourceNames: []string{j.command["group"]}},
+		{APIGroups: groups, Resources: leases, Verbs: []string{"get", "patch"}, ResourceNames: pages},
 		{APIGroups: []string{""}, Resources: []string{"pods"}, Verbs: []string{"get"}},
 	}) {
 		j.fault("the Role does not allow exactly the calls for -group=%s", j.command["group"])

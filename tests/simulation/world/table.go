@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/base"
@@ -37,6 +38,7 @@ func (t *Table) Drop() {
 func (t *Table) Load(ctx context.Context, group string) (record []byte, version string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	base.ReportTime(ctx, time.Now(), 0)
 	r := t.rows[group]
 	return slices.Clone(r.record), r.version, ctx.Err()
 }
@@ -48,6 +50,7 @@ func (t *Table) Swap(ctx context.Context, group, version string, record []byte) 
 	if ctx.Err() != nil || t.rows[group].version != version {
 		return "", false, ctx.Err()
 	}
+	base.ReportTime(ctx, time.Now(), 0)
 	t.writes++
 	next = strconv.Itoa(t.writes)
 	t.rows[group] = row{slices.Clone(record), next}

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 const (
@@ -36,6 +37,7 @@ func NewWitness(leases Leases) distlock.Witness { return witness{leases} }
 type witness struct{ leases Leases }
 
 func (w witness) Load(ctx context.Context, group string) ([]byte, string, error) {
+	base.ReportRestriction(ctx) // the Role has resourceNames
 	ctx, c := begin(ctx, "get", leaseOf(group))
 	lease, err := w.leases.Get(ctx, c.name)
 	if c.isMissing(err) {

@@ -1,0 +1,48 @@
+// Package lockpages lets an in-memory cluster's detached locks and cooldowns outlast it. A holder
+// of such a lock may keep working after it has lost its session, so the next cluster must honor the
+// lock even if no process survives.
+//
+// Invariant: the witness covers a lock before its caller learns of it. A change is committed first,
+// and its caller then asks the leader to wait for the witness (callers.go). There are two cases:
+//
+//   - A short lock lasts for at most wire.ShortLimit. The record only says how long the longest one
+//     lasts, and the next cluster's grace period waits that out. This takes one write after a quiet
+//     period, and none while such locks are in use.
+//   - A long lock is stored. The record has room for a few, and counts the pages that have the
+//     others. The next cluster restores them all before its first grant (inherit.go). A lock that
+//     doesn't fit is refused.
+//
+// Each leadership term has one Keeper. It reads the pages, and then makes them follow the state
+// machine. The book (book.go) tracks which lock is in which page, pages.go reads and writes them,
+// and record.go supplies the heartbeats.
+//
+// # Two leaders
+//
+// A deposed leader may still be writing a page, and pages name no cluster or term. Four rules keep
+// it from losing a lock:
+//
+//   - A term reads the pages only after its first heartbeat, which keeps the record's description.
+//     No earlier leader can change the number of pages after that.
+//   - A write only counts once a later barrier has proven that the term still leads, under its
+//     lease. Any later term or cluster therefore reads the page after that write.
+//   - A term only overwrites a version that it has read after such a barrier, so it can't replace a
+//     later leader's.
+//   - A term only relies on copies that it has written itself, because a write of its predecessor
+//     may still replace those that it has read. Nor does it drop one before it has stored another.
+//
+// # Time
+//
+// Pages are only written when their locks change, so a reader must know their age. The record has
+// the uptime of its series, which each leader continues, and a page has the uptime of its last
+// write. No leader can measure the time without a cluster. That time only counts as far as the
+// hosts' clocks and the store's clock agree, so that no single clock can free a lock early.
+//
+// # Processes of v1.0.0-rc.8
+//
+// That release doesn't read pages, so the record also has a wire.Bound that covers them. Nor does
+// it wait for a lock of up to a minute, or understand a refusal. While such a process is a member,
+// and until its locks are stored or have ended, the record therefore isn't whole, and has a bound
+// that this release honors too.
+//
+// See tests/model/restore.pml and tests/model/pages.pml.
+package lockpages

@@ -1,0 +1,37 @@
+package backend
+
+import (
+	"time"
+
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/leader"
+)
+
+// refusedLock is a lock that the cluster has refused because it stores nothing.
+type refusedLock struct {
+	duration time.Duration
+	at       time.Time
+}
+
+// RecordRefusedLock notes that a caller was refused a lock of the given duration.
+func (b *Backend) RecordRefusedLock(d time.Duration) {
+	b.refusedLock.Store(&refusedLock{duration: d, at: time.Now()})
+}
+
+// addLongLocks adds what keeps term's cluster from granting long detached locks and cooldowns.
+func (b *Backend) addLongLocks(v *diagnose.Facts, term *leader.Term) {
+	w := b.bootstrap.Witness
+	if !term.View().Witnessed() {
+		if r := b.refusedLock.Load(); r != nil && time.Since(r.at) < diagnose.RefusalsFor {
+			v.RefusedLock = r.duration
+		}
+		return
+	}
+	if bound, err := w.Bound(term); err == nil {
+		v.DetachedWait = bound.Left()
+	}
+	if r := w.KeeperOf(term).LastRefusal(); time.Since(r.At) < diagnose.RefusalsFor {
+		v.NoRoom = r.Reason
+	}
+	v.PagesRefusal = w.PagesRefusal()
+}

@@ -1,0 +1,60 @@
+package diagnose
+
+import (
+	"fmt"
+	"time"
+)
+
+// This file has the findings about detached locks and cooldowns that the cluster can't store.
+
+// RefusalsFor is how long a finding stays after the last refused lock.
+const RefusalsFor = 10 * time.Minute
+
+func (v *Facts) refusedLock() {
+	if v.RefusedLock == 0 {
+		return
+	}
+	v.alarm(grantedBut("long detached locks and cooldowns are refused"), Finding{
+		ID: "long-lock-refused",
+		Text: fmt.Sprintf("A call asked for a detached lock or cooldown of %v, and failed with ErrInvalid. "+
+			"This cluster stores nothing, so the next one would forget such a lock after SessionTTL.", v.RefusedLock),
+		Help: "Give the cluster a Witness or a DataDir, or keep Detached plus Cooldown within SessionTTL.",
+	})
+}
+
+func (v *Facts) noRoom() {
+	if v.NoRoom == "" {
+		return
+	}
+	v.alarm(grantedBut("the witness has no room for long detached locks and cooldowns"), Finding{
+		ID:   "witness-full",
+		Text: "A long detached lock or cooldown failed with ErrLimit, because " + v.NoRoom + ".",
+		Help: "On Kubernetes, add more pages to the Role. Otherwise hold fewer such locks, or set a DataDir.",
+	})
+}
+
+func (v *Facts) pagesRefused() {
+	if v.PagesRefusal == "" {
+		return
+	}
+	v.inform(Finding{
+		ID:   "witness-pages",
+		Text: "The cluster may not use the witness's pages, so it can hold only about 15 long detached locks and cooldowns.",
+		Help: "Add the pages' names to the Role, as in examples/kubernetes/locks.yaml. " + sentence(v.PagesRefusal),
+	})
+}
+
+// detachedWait explains why calls wait for keys that the page shows as free.
+func (v *Facts) detachedWait() {
+	if v.DetachedWait == 0 {
+		return
+	}
+	end := v.At.Add(v.DetachedWait).In(v.At.Location())
+	v.inform(Finding{
+		ID: "detached-wait",
+		Text: "Calls with Detached or Cooldown may wait until " + end.Format(time.DateTime) +
+			", even for a free key, because v1.0.0-rc.8 may have left locks that it didn't record.",
+		Help: "No call waits for longer than its own duration, and other locks aren't affected. " +
+			"Once the work under the previous cluster's locks has stopped, Reform ends this wait.",
+	})
+}

@@ -1,0 +1,157 @@
+package wire
+
+import "time"
+
+// A detached lock or cooldown is either waited out by the next cluster, or stored before its caller
+// learns of it. A cluster that can do neither refuses it. This file has the messages with which a
+// session learns which of these applies.
+
+// ShortLimit is the longest that the next cluster waits out a lock if there is a witness. The time
+// includes the lock's cooldown. Longer locks are stored.
+const ShortLimit = 30 * time.Second
+
+// Retention is what a cluster does about locks that last longer than its SessionTTL.
+type Retention uint8
+
+// The values are part of the protocol.
+const (
+	// InWitness means that the caller must wait for a CallRecord.
+	InWitness Retention = 0
+	// InLog means that the commit is enough. The log is on disk, or the cluster is for development or
+	// for a single process, and accepts losing such locks with its last process.
+	InLog Retention = 1
+	// Refused means that the cluster has nowhere to store them.
+	Refused Retention = 2
+)
+
+// TermsCall is the request of CallTerms.
+type TermsCall struct {
+	// Wanted is the duration of a lock that the caller is about to refuse unless the terms have
+	// changed, or 0. The leader reports that on the dashboard.
+	Wanted time.Duration
+}
+
+// Encode returns the body of a CallTerms.
+func (c TermsCall) Encode() []byte {
+	w := NewWriter()
+	w.Int(min(c.Wanted.Milliseconds(), MaxTime))
+	return w.Bytes()
+}
+
+// DecodeTermsCall is the inverse of Encode.
+func DecodeTermsCall(body []byte) (c TermsCall, _ error) {
+	r := NewReader(body)
+	if r.More() {
+		c.Wanted = decodeDuration(r)
+	}
+	return c, r.End()
+}
+
+// Terms are a cluster's conditions for detached locks and cooldowns.
+type Terms struct {
+	Bound     Bound
+	Retention Retention
+	// WitnessFails means that a lock would have to wait for the witness to recover.
+	WitnessFails bool
+}
+
+// Encode returns the reply to a CallTerms.
+func (t Terms) Encode() []byte {
+	w := NewWriter()
+	w.Int(t.Bound.Short)
+	w.Int(t.Bound.Long)
+	w.Int(t.Bound.Age)
+	w.Uint(uint64(t.Retention))
+	w.Bool(t.WitnessFails)
+	return w.Bytes()
+}
+
+// DecodeTerms is the inverse of Encode.
+func DecodeTerms(body []byte) (Terms, error) {
+	r := NewReader(body)
+	t := Terms{Bound: Bound{Short: r.Int(), Long: r.Int(), Age: r.Int()}}
+	if r.More() {
+		t.Retention, t.WitnessFails = Retention(small(r)), r.Bool()
+	}
+	return t, r.End()
+}
+
+// LockChange is what has happened to the lock in a RecordCall.
+type LockChange uint8
+
+// The values are part of the protocol.
+const (
+	LockAcquired LockChange = 1
+	LockExtended LockChange = 2
+	LockReleased LockChange = 3
+)
+
+// RecordCall is the request of CallRecord. It describes a committed change of a lock.
+type RecordCall struct {
+	Change LockChange
+	Origin Origin // the Origin and Fence of the lock's handle
+	Fence  uint64
+	// Lasts is for how long the keys would stay locked if the cluster failed now. It is 0 for
+	// LockReleased.
+	Lasts time.Duration
+}
+
+// Encode returns the body of a CallRecord.
+func (c RecordCall) Encode() []byte {
+	w := NewWriter()
+	w.Uint(uint64(c.Change))
+	w.Uint(c.Origin.Session)
+	w.Uint(c.Origin.Seq)
+	w.Uint(c.Fence)
+	w.Int(min((c.Lasts + time.Millisecond - 1).Milliseconds(), MaxTime))
+	return w.Bytes()
+}
+
+// DecodeRecordCall is the inverse of Encode.
+func DecodeRecordCall(body []byte) (RecordCall, error) {
+	r := NewReader(body)
+	c := RecordCall{Change: LockChange(small(r)), Origin: Origin{Session: r.Uint(), Seq: r.Uint()}, Fence: r.Uint(), Lasts: decodeDuration(r)}
+	if c.Change < LockAcquired || c.Change > LockReleased {
+		r.Fail("an invalid change of a lock")
+	}
+	return c, r.End()
+}
+
+// CoveredFor is how long RecordReply.Covered holds, counting from the call. It outlasts the longest
+// witness outage that locks survive by default, so that short locks keep working through it.
+const CoveredFor = 150 * time.Second
+
+// RecordReply is the reply to CallRecord.
+type RecordReply struct {
+	// Covered says that the caller's next locks need no call if they last for at most this long.
+	Covered   time.Duration
+	IsRefused bool   // the cluster's Retention is Refused
+	NoRoom    string // why the witness can't store the lock, or ""
+}
+
+// Encode returns the body of the reply.
+func (a RecordReply) Encode() []byte {
+	w := NewWriter()
+	w.Int(a.Covered.Milliseconds())
+	w.Bool(a.IsRefused)
+	w.String(a.NoRoom[:min(len(a.NoRoom), MaxText)])
+	return w.Bytes()
+}
+
+// DecodeRecordReply is the inverse of Encode.
+func DecodeRecordReply(body []byte) (a RecordReply, _ error) {
+	r := NewReader(body)
+	if r.More() {
+		a = RecordReply{Covered: min(decodeDuration(r), ShortLimit), IsRefused: r.Bool(), NoRoom: r.Text(MaxText)}
+	}
+	return a, r.End()
+}
+
+func decodeDuration(r *Reader) time.Duration {
+	ms := r.Int()
+	if !timeOK(ms) {
+		r.Fail("a duration of %d ms", ms)
+		return 0
+	}
+	return time.Duration(ms) * time.Millisecond
+}
