@@ -1,135 +1,266 @@
-/* Checks that a detached lock excludes others through a new cluster.
+/* Checks that a detached lock excludes others through a takeover. The next cluster waits out a short
+   lock, and restores a long one from its page.
 
-   One holder acquires a key, for a short or a long time, and may renew it for the same time. It
-   ignores the loss of its session, and works until the last expiry that it has learned of. The old
-   cluster can fail at any moment. In the new one, a rival asks for the key with the same options.
+   One holder acquires a key, and may renew or unlock it. It ignores the loss of its session, and
+   works until the latest expiry that it has learned of. The leader can change and the cluster can
+   fail at any moment, even during a grace period. A rival, detached or not, gets the key whenever
+   the cluster considers it free.
 
-   A heartbeat takes a listing and stores it in a later step. Each listing may or may not have room
-   to name the lock. With SURVIVES, there is no witness, and the holder restates the lock instead.
+   The holder learns of a short lock under a permit: the leader's reply that the record's short is
+   large enough, which is good for a limited time. It learns of a long lock once the page covers it.
 
-   Search bounds: one key; one takeover; a short lock lasts one tick and a long one three.
+   With DELETED, a takeover may find no record. With NO_WITNESS, there never is one, and SURVIVES
+   then lifts the limit on durations. With DELETED or SURVIVES, a survivor restates the lock.
+
+   Search bounds: one key; two short durations, or one long one; any number of terms and takeovers.
 
    Differences from the library:
-   - The library deducts the time for which nothing has run, less a margin for clock skew. Here the
-     new cluster counts all durations from its start.
-   - The allowance for a stream of new locks works like the one for renewals, and isn't modeled. */
+   - A cooldown is just a part of the lock's duration.
+   - Clocks run at the same rate, so a leader keeps short for exactly as long as a permit lasts.
+   - The next cluster deducts all the time that has passed. The library may deduct less.
+   - A deposed leader's writes have no effect. pages.pml checks those races. */
 #include "witness.h"
 
-#define SHORT 1
-#define LONG  3
+#define ORDINARY 1 /* SessionTTL, and therefore the shortest grace period */
+#define SHORTER  2
+#define SHORT    4
+#define LONG     5
+#define PERMIT   2
 
-byte duration;
-byte committed; /* ticks until the lock expires in the old cluster */
+bit isLong;     /* whether this run uses long locks */
+byte committed; /* ticks until the lock expires in the current cluster */
+byte duration;  /* what it was last set to */
 byte works;     /* ticks for which the holder goes on working */
-byte untold;    /* the same, for an expiry that is committed but waits for the record */
+byte untold;    /* the same, for an expiry that is committed but waits for the witness */
 
-bit listing;                     /* a heartbeat is in flight */
-byte listedNamed, listedLong;    /* what it says */
-byte recordedNamed, recordedLong;
-bit listedSinceCommit;           /* that heartbeat's listing was taken after the latest commit */
+byte recorded;       /* the record's short */
+byte kept, keptFor;  /* the short that the leader keeps, and for how many more ticks */
+byte acknowledged;   /* the leader knows that the record's short is at least this */
+byte beat, beatSays; /* the heartbeat's state, and its short */
+byte call, callFor;  /* the state of the holder's call for a permit, and the short that it asks for */
+byte callLeft;       /* ticks for which that permit would still be good */
+byte permit, permitLeft;
+byte deposedKnows;   /* DEPOSED_ANSWERS only: the previous leader's value of acknowledged */
 
-#define NONE    0
-#define WANTED  1 /* the next listing will have the allowance */
-#define LISTED  2
-#define STORED  3
-#define LAPSING 4 /* DROPS_AFTER_VIEW only: still in force, but missing from the listing in flight */
-byte allowance;
+#define IDLE     0
+#define BEGUN    1
+#define SENT     2
+#define ANSWERED 3
 
-#define OLD      0
-#define GRACE    1
-#define GRANTING 2
-byte phase, standIn, age;
-bit restated;
+/* A copy of a long lock is the number of ticks that remain, or RENEWING: the full duration, counting
+   from the takeover. */
+#define RENEWING (LONG + 1)
+byte page, writes;
+bit writing;
+byte stored; /* what the leader knows that the page has */
+
+bit inGrace, restored = true;
+byte grace;        /* ticks until the grace period may end */
+byte inherited;    /* what remains of the page's copy */
+bit intact = true; /* the record says that it accounts for all locks */
+byte report;       /* the state of the survivor's report */
+byte oldCopy;      /* ticks that an unlocked lock has left in a survivor's old copy of the log */
+bit staysFree = true; /* property: intact pages never let an unlocked lock return */
+
+#define age(copy) copy = (copy > 0 && copy != RENEWING -> copy - 1 : copy)
+#define held      (committed > 0 && !isLong -> duration : 0)
+#define demanded  (keptFor > 0 -> kept : 0)
+
+#if defined(TELLS_AT_ONCE) || defined(NO_WITNESS)
+#define mayTell true
+#elif defined(ANY_SHORT_COVERS)
+#define mayTell (isLong -> stored >= untold : permit > 0)
+#else
+#define mayTell (isLong -> stored >= untold : permit >= duration)
+#endif
 
 inline tell() { works = max(works, untold); untold = 0 }
+inline hangUp() { call = IDLE; callFor = 0; callLeft = 0 }
 
-#if defined(SURVIVES) || defined(TELLS_AT_ONCE)
-#define needsNoRecord true
-#elif defined(ALLOWANCE_UNSTORED)
-#define needsNoRecord (duration == SHORT || allowance != NONE)
-#else
-#define needsNoRecord (duration == SHORT || allowance == STORED || allowance == LAPSING)
-#endif
-
-#if defined(SURVIVES) || defined(ORDINARY_RIVAL)
-#define bound 0
-#elif defined(NO_SHORT_BOUND)
-#define bound recordedLong
-#elif defined(NO_LONG_BOUND)
-#define bound (duration == SHORT -> SHORT : 0)
-#else
-#define bound (duration == SHORT -> SHORT : recordedLong)
-#endif
-
-inline commit() {
-  committed = duration; untold = duration;
-#ifndef EARLIER_LISTING_COUNTS
-  listedSinceCommit = false;
-#endif
-  if
-  :: needsNoRecord -> goal(duration == LONG, "reached: a long expiry without a wait\n"); tell()
-  :: else
-  fi
+/* A renewal only ever postpones the expiry. */
+inline commit(time) {
+  duration = time; committed = time; untold = time; oldCopy = 0;
+  goal(isLong && works > 0 && stored == RENEWING, "reached: a renewal without a write\n");
+  goal(!isLong && permit >= time, "reached: a short lock without a call\n")
 }
 
-inline list(into) {
-  listing = true; listedSinceCommit = true;
-  allowance = (allowance == WANTED -> LISTED : allowance);
-  into = (committed > 0 && (allowance == LISTED || allowance == STORED) -> duration : committed)
+inline newTerm() {
+  beat = IDLE; beatSays = 0; acknowledged = 0; writing = false; writes = 0; stored = 0;
+#ifdef FORGETS_SHORT
+  kept = 0;
+#else
+  kept = recorded;
+#endif
+  keptFor = (kept > 0 -> PERMIT : 0)
+}
+
+inline takeOver() {
+  inGrace = true; restored = false; report = IDLE; committed = 0;
+#ifndef ANY_CLUSTER_ANSWERS
+  untold = 0; duration = 0;
+#endif
+#ifndef PERMIT_OUTLASTS_CLUSTER
+  permit = 0; permitLeft = 0; hangUp();
+#endif
+#ifdef NO_SHORT_GRACE
+  grace = ORDINARY;
+#else
+  grace = max(ORDINARY, recorded);
+#endif
+  inherited = min(page, LONG);
+  newTerm()
 }
 
 init {
+#ifdef NO_WITNESS
+  intact = false;
+#endif
   if
-  :: duration = SHORT
-  :: duration = LONG
+  :: isLong = false
+  :: isLong = true
   fi;
 end:
   do
-  :: d_step { phase == OLD && committed == 0 && works == 0 && allowance == NONE -> commit() }
-  :: d_step { /* A renewal. */
-       phase == OLD && committed > 0 && untold == 0 ->
-       allowance = (allowance == NONE -> WANTED : allowance);
-       commit()
-     }
-#ifndef SURVIVES
-  :: d_step { phase == OLD && !listing -> list(listedNamed) }
-  :: d_step { phase == OLD && !listing -> list(listedLong) }
-#ifdef DROPS_AFTER_VIEW
-  :: d_step { phase == OLD && !listing && allowance == STORED -> allowance = LAPSING; list(listedNamed) }
+  /* The holder. */
+#if defined(NO_WITNESS) && !defined(SURVIVES) && !defined(ACCEPTS_ANY)
+  :: d_step { !inGrace -> committed = ORDINARY; untold = ORDINARY }
+#elif defined(NO_WITNESS)
+  :: d_step { !inGrace -> committed = LONG; untold = LONG }
 #else
-  :: d_step { phase == OLD && !listing && allowance != NONE -> allowance = NONE; list(listedNamed) }
+  :: d_step { !inGrace && isLong -> commit(LONG) }
+  :: d_step { !inGrace && !isLong -> commit(SHORT) }
+  :: d_step { !inGrace && !isLong && committed <= SHORTER -> commit(SHORTER) }
 #endif
+  :: d_step { untold > 0 && mayTell -> tell() }
+  :: d_step { /* Unlock, with the write that it waits for. */
+       !inGrace && isLong && committed > 0 && !writing ->
+       oldCopy = committed; committed = 0; works = 0; untold = 0; page = 0; stored = 0
+     }
+
+#ifndef NO_WITNESS
+  /* A call for a permit. */
+  :: d_step { !isLong && untold > 0 && call == IDLE -> call = SENT; callFor = duration; callLeft = PERMIT }
+  :: d_step { /* The leader commits a barrier. */
+       call == SENT ->
+       kept = max(demanded, callFor); keptFor = PERMIT;
+       call = (acknowledged >= callFor -> ANSWERED : SENT)
+     }
   :: d_step {
-       phase == OLD && listing ->
-       recordedNamed = listedNamed; recordedLong = listedLong;
-       listing = false; listedNamed = 0; listedLong = 0;
-       allowance = (allowance == LISTED -> STORED : (allowance == LAPSING -> NONE : allowance));
+       call == ANSWERED ->
+#ifdef PERMIT_FROM_REPLY
+       callLeft = PERMIT;
+#endif
        if
-       :: listedSinceCommit -> tell()
+       :: callLeft > 0 -> permit = callFor; permitLeft = callLeft
        :: else
-       fi
+       fi;
+       hangUp()
      }
+#ifdef DEPOSED_ANSWERS
+  :: d_step { call == SENT && deposedKnows >= callFor -> call = ANSWERED }
 #endif
-  :: d_step {
-       phase == OLD -> phase = GRACE; untold = 0;
-#ifndef IGNORES_NAMED
-       standIn = recordedNamed
-#endif
-     }
-#if defined(SURVIVES) && !defined(NO_RESTATE)
-  :: d_step { phase == GRACE && !restated -> standIn = max(standIn, works); restated = true }
-  :: d_step { phase == GRACE && restated -> phase = GRANTING }
+
+  /* A heartbeat. The leader checks what it has to keep, and only then looks at the held locks. */
+#if defined(VIEWS_FIRST)
+  :: d_step { !isLong && beat == IDLE -> beat = BEGUN; beatSays = held }
+#elif defined(LOWERS_IN_PERMIT)
+  :: d_step { !isLong && beat == IDLE -> beat = BEGUN }
 #else
-  :: d_step { phase == GRACE -> phase = GRANTING }
+  :: d_step { !isLong && beat == IDLE -> beat = BEGUN; beatSays = demanded }
 #endif
   :: d_step {
-       phase == GRANTING && standIn == 0 && age >= min(duration, bound) ->
-       goal(duration == LONG, "reached: the rival gets the key\n");
-       oneHolder = (works == 0); assert(oneHolder)
+       beat == BEGUN -> beat = SENT;
+#ifndef LOWERS_IN_PERMIT
+       beatSays = max(beatSays, demanded);
+#endif
+#if !defined(VIEWS_FIRST) && !defined(LOWERS_WHILE_HELD)
+       beatSays = max(beatSays, held);
+#endif
+#ifndef LOWERS_IN_GRACE
+       beatSays = max(beatSays, (inGrace -> recorded : 0));
+#endif
+#ifndef LOWERS_ON_REPLY
+       acknowledged = min(acknowledged, beatSays)
+#endif
      }
   :: d_step {
-       down(committed); down(works); down(untold); down(standIn);
-       age = (phase == OLD -> 0 : min(age + 1, LONG))
+       beat == SENT ->
+       goal(beatSays < recorded, "reached: a lower short\n");
+       recorded = beatSays; acknowledged = beatSays; beat = IDLE; beatSays = 0
+     }
+
+  /* A page write. */
+  :: d_step { isLong && restored && !writing && committed > 0 -> writing = true; writes = RENEWING }
+  :: d_step {
+       isLong && restored && !writing -> writing = true; writes = committed;
+#ifndef TIMED_ON_REPLY
+       stored = min(stored, writes)
+#endif
+     }
+  :: d_step { writing -> page = writes; stored = writes; writing = false; writes = 0 }
+  :: d_step {
+#ifdef INTACT_UNSTORED
+       !intact && !inGrace ->
+#else
+       !intact && !inGrace && (isLong -> stored >= committed : acknowledged >= held) ->
+#endif
+       intact = true; oldCopy = 0
+     }
+
+  :: d_step { /* An election. */
+#ifdef DEPOSED_ANSWERS
+       deposedKnows = acknowledged;
+#endif
+       newTerm()
+     }
+#endif
+
+  /* The next cluster. */
+  :: d_step { takeOver() }
+#ifdef DELETED
+  :: d_step { recorded = 0; page = 0; intact = false; takeOver() }
+#endif
+  :: d_step {
+       !restored -> restored = true;
+#ifndef SKIPS_RESTORE
+       committed = max(committed, inherited);
+#endif
+#ifdef BELIEVES_SURVIVOR
+       committed = max(committed, oldCopy);
+#endif
+       require(staysFree, !intact || oldCopy == 0 || committed == 0);
+       inherited = 0
+     }
+#if (defined(DELETED) || defined(SURVIVES)) && !defined(NO_RESTATE)
+  :: d_step { inGrace && !intact && report == IDLE -> report = BEGUN }
+  :: d_step {
+       inGrace && report == BEGUN -> report = ANSWERED;
+       committed = max(committed, works); duration = max(duration, (isLong -> 0 : works))
+     }
+#ifdef ENDS_IN_REPORT
+#define reported (intact || report != IDLE)
+#else
+#define reported (report == ANSWERED || intact && report == IDLE)
+#endif
+#else
+#define reported true
+#endif
+  :: d_step { inGrace && grace == 0 && restored && reported -> inGrace = false; report = IDLE }
+  :: d_step {
+       !inGrace && committed == 0 ->
+       printf("reached: the rival gets the key\n");
+       require(oneHolder, works == 0)
+     }
+
+  :: d_step {
+       down(committed); down(works); down(untold); down(grace); down(inherited); down(oldCopy);
+       down(keptFor); down(callLeft); down(permitLeft);
+#ifdef RENEWING_FROM_WRITE
+       page = min(page, LONG);
+#endif
+       age(page); age(writes); age(stored);
+       kept = demanded; permit = (permitLeft > 0 -> permit : 0);
+       duration = (committed > 0 || untold > 0 -> duration : 0)
      }
   od
 }
