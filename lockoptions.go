@@ -79,49 +79,24 @@ func TTL(d time.Duration) LockOption {
 	}
 }
 
-// Detached keeps the key locked for d, even if the process is paused, is partitioned or exits. Use
-// it for work that cannot notice a lost lock, or for a lock that must outlive its process. The lock
-// can still be unlocked early, or released or adopted through its Handle. A process that dies while
-// waiting leaves no detached lock behind, but one that dies just before Lock returns may leave the
-// key locked for d. The duration must be positive and at most 30 days.
+// Detached keeps the key locked for d, even if the process is paused, is partitioned or exits, and
+// even if the cluster is replaced. Use it for work that cannot notice a lost lock, or for a lock
+// that must outlive its process. The lock can still be unlocked early, or released or adopted
+// through its Handle. d must be positive and at most 30 days.
 //
-// The expiry counts from a moment during Lock, after the key is granted. If the cluster is slow to
-// confirm the timer, Lock restarts it up to twice, so that a brief stall doesn't use up d. The call
-// can time out during a restart. Close to its deadline, it skips the restart if 80% of d remains.
-// However slow the network is, Lock.Done closes before the lock expires.
-//
-// Choose d so that your slowest work finishes within 80% of it. The rest is a margin for clock
-// drift, during which another holder may already have the key.
+// The expiry counts from a moment during Lock, so a process that dies just before Lock returns may
+// leave the key locked. No single wall clock can shorten d. Downtime can prolong it, and so can
+// each leader crash, by up to 15s. Choose d so that your slowest work finishes within 80% of it.
+// The rest is a margin for clock drift.
 //
 // Done closes after 80% of d, which counts as expiry (see TTL), or when the process loses its
 // session. In both cases the key stays locked; Unlock still releases it, but returns an error
-// matching ErrNotHeld. When memory is low, detached locks fail with ErrLimit before others do (see
-// Config.MaxState).
+// matching ErrNotHeld.
 //
-// The lock also outlasts its cluster, as does a Cooldown. The next cluster restores it under a new
-// token, so guards and Adopt treat the old holder as stale, but Unlock, Cluster.Extend and Release
-// still work. If neither the witness record nor a surviving process names the key, a rival can get
-// it early, unless there is a witness and the rival asks for the same duration. A lock that only
-// the record names also expires early if the next cluster's clock is more than a minute ahead.
-//
-// With a Witness and no DataDir, this has a price:
-//
-//   - If d plus the Cooldown is over a minute, Lock waits for a write to the witness, and so for
-//     the end of a witness outage. So does an Extend by over a minute, unless it follows another
-//     within five minutes and half its duration. Unlock waits too, but for at most 2s. In a steady
-//     stream of such calls, only the first few wait.
-//   - The record names about 30 locks, and only has an upper bound for the others. In the next
-//     cluster, a call with Detached or Cooldown may therefore wait up to its own duration, even for
-//     a free key. After a crash, that always applies to durations of up to a minute. Longer ones
-//     only wait if there were more long locks than the record names, or a steady stream of them.
-//     A call with only a Cooldown waits one SessionTTL longer.
-//   - A lock that was freed just before the failure can come back until it expires. So can one that
-//     another process freed after the holder's Done had closed. ForceUnlock frees it.
-//
-// A running cluster does not use the wall clock to measure d, so a clock step can't free the key
-// early. It is freed half a second late after a leader change, and up to 15s later per leader
-// crash. Time without a leader may not count. The same applies to Cooldown. Starting the timer
-// takes a second commit, which doubles Lock's latency.
+// If d plus the Cooldown exceeds SessionTTL, the cluster needs a Witness or a DataDir, or the call
+// fails with ErrInvalid. It fails with ErrLimit if the witness is full, or memory is low (see
+// Config.MaxState). For the exemptions and the price, see
+// https://github.com/godistlock/distlock/blob/main/docs/locks.md#detached-locks
 func Detached(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.detached = d
@@ -139,7 +114,10 @@ func Detached(d time.Duration) LockOption {
 // tell the difference. A waiter on a dead machine can therefore block the key for d, and a TryLock
 // that loses its session can get ErrBusy from its own cooldown.
 //
-// A cooldown outlasts its cluster in the same way as a [Detached] lock, and at the same price.
+// A cooldown outlasts its cluster in the same way as a [Detached] lock, with the same errors and at
+// the same price. On an ordinary lock, it may only begin when the session expires. With a Witness,
+// such a lock therefore counts as long if SessionTTL plus d exceeds 30s. Without storage, d itself
+// may be as long as SessionTTL. ForceUnlock never ends a cooldown.
 func Cooldown(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.cooldown = d

@@ -7,7 +7,8 @@ import (
 	"github.com/godistlock/distlock/internal/sqlfence"
 )
 
-// SQLWitness is a [Witness] backed by a table in your database, with one row per group:
+// SQLWitness is a [Witness] backed by a table in your database, with one row for each group and
+// each of its pages:
 //
 //	if config.Bind != "" { // keep a laptop from claiming a deployed service's record
 //		pool, err := sql.Open("pgx", dsn) // dedicated to the witness
@@ -19,8 +20,9 @@ import (
 // commits. Otherwise two clusters can grant the same lock (split brain).
 //
 // The table is created on first use. If the database user lacks that privilege, add TableSQL to a
-// migration and grant SELECT, INSERT and UPDATE. If a schema tool drops the table, the leader
-// creates it in the same way, and keeps its locks.
+// migration and grant SELECT, INSERT and UPDATE. Row-level rules must also allow the pages' rows,
+// named "GROUP.locks-N". If a schema tool drops the table, the leader creates it in the same way,
+// and keeps its locks.
 //
 // A SQLWitness is safe for concurrent use.
 //
@@ -92,8 +94,9 @@ type SQLWitness struct {
 	//
 	// Do not limit the pool's open connections. The witness needs one, and opens another only while a
 	// call is overdue. A limit delays that retry by up to 30 seconds, or by minutes with lib/pq, which
-	// ignores the context while the server is unresponsive. Don't set ConnMaxLifetime either, because
-	// a full server would refuse the replacement, and locks would be lost.
+	// ignores the context while the server is unresponsive. Pages can use about ten more connections.
+	// Don't set ConnMaxLifetime either, because a full server would refuse the replacement, and locks
+	// would be lost.
 	DB *sql.DB
 
 	Dialect Dialect

@@ -2,8 +2,8 @@ package distlock
 
 import "context"
 
-// Witness stores a record of a few KiB per group outside the cluster, which lets an in-memory
-// cluster recover automatically from losing any number of processes. Ordinary locks never use it.
+// Witness stores a small record for each group outside the cluster, which lets an in-memory cluster
+// recover automatically from losing any number of processes. Ordinary locks never use it.
 // [SQLWitness] keeps the record in a database, and
 // [github.com/godistlock/distlock/contrib/kubewitness] keeps it in a Kubernetes Lease.
 //
@@ -17,7 +17,17 @@ import "context"
 // once, and [Cluster.Reform] ends it early. A process on loopback skips it, so stop all such
 // processes before you delete their record.
 //
-// The record is at most 16 KiB of UTF-8. Failed calls are retried, except that an error matching
+// Without a DataDir, [Detached] locks and cooldowns of over 30s are stored in the record and in up
+// to 2,000 further ones, its pages. The group argument is then a page's name, from "GROUP.locks-1"
+// upwards, so keep a separate record for each name. If the Group has over 53 bytes, a hash replaces
+// it in those names.
+//
+// Time in which no cluster runs only shortens a stored lock as far as the hosts' clocks and the
+// store's clock agree. SQLWitness and kubewitness report the store's clock. With your own Witness,
+// no such time counts. In a program that runs briefly, a lock then only ages while a cluster is
+// running.
+//
+// Each record is at most 16 KiB of UTF-8. Failed calls are retried, except that an error matching
 // ErrInvalid from the initial calls stops the Cluster. A slow call may overlap with the next one.
 //
 // Swap must not report success unless the write will survive any failover of the store, because the

@@ -17,6 +17,9 @@
 // [NewWitness] returns an in-memory distlock.Witness with fault injection, and [CheckWitness] is a
 // conformance test for your own implementation.
 //
+// NewLocker and New accept Detached locks and cooldowns of any duration, even without a witness. A
+// real cluster with neither a Witness nor a DataDir refuses those that exceed SessionTTL.
+//
 // The library's warnings and errors go to the test output. A failing test also prints the last
 // 4,000 log records at all levels.
 package distlocktest

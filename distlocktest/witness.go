@@ -20,7 +20,8 @@ var (
 // in real time or in a synctest bubble, and is safe for concurrent use.
 //
 // If a fault lasts for Config.WitnessTimeout, the cluster pauses, and holders lose their locks
-// within another SessionTTL.
+// within another SessionTTL. Calls that acquire a long Detached lock or Cooldown wait during any
+// fault, because the witness must store them.
 type Witness struct {
 	mu       sync.Mutex // guards the fields below
 	records  map[string]witnessRecord

@@ -20,11 +20,13 @@
 //	Does a process have the right witness?     witness/follow.go     witnessio/follow.go
 //	When does a cluster use its witness?       witness/adding.go     witnessio/adding.go
 //	What does a leader write to the witness?   witness/lead.go       witnessio/lead.go
+//	Which locks does the witness store?        lockpages             witnessio/locks.go
 //	May the application start without locks?   rules/startup.go      startup.go
 //
 // All probes go through probe_rpc.go, and all writes to the witness record through Witness.replace
-// (witnessio/write.go). rules.GraceState.Next checks every precondition for the first grant. Parts
-// (parts.go) lists the stateful types. Operator-facing messages are in package advice.
+// (witnessio/write.go). Pages have their own calls (witnessio/pages.go). rules.GraceState.Next
+// checks every precondition for the first grant. Parts (parts.go) lists the stateful types.
+// Operator-facing messages are in package advice.
 //
 // # A new cluster
 //
@@ -40,9 +42,9 @@
 // # Why only one cluster grants locks
 //
 // Invariant: a cluster makes its first grant only when no other cluster of the group can grant
-// locks and every session-bound lock granted by an earlier cluster has expired. Detached locks,
-// which don't belong to a session, aren't covered. They are lost with their cluster, so a successor
-// may grant their keys while the old holders are still working.
+// locks and every session-bound lock granted by an earlier cluster has expired. Detached locks and
+// cooldowns don't end with a session. The grace period waits out the short ones, and the long ones
+// are restored before the first grant (see package lockpages).
 //
 // Two clusters may well exist at the same time, for example on both sides of a partition. What we
 // control is the first grant. A new cluster starts in a grace period, during which its state
@@ -103,7 +105,8 @@
 //     terminates. Their seed lists show whether they are the same service (rules/service.go). Both
 //     leaders compare the same two summaries, and the loser commits its own termination. An
 //     in-memory process that has been leaderless for a SessionTTL joins a cluster with a leader. A
-//     resuming durable cluster waits while any process of another cluster responds.
+//     resuming durable cluster waits while any process of another cluster responds. The loser's
+//     detached locks and cooldowns pass to the winner (node/abandoned.go).
 //  5. Fencing tokens track the clock (leader.Term.RaiseFences). The leader advances them at the
 //     start of its term, before the first grant after a wait, and when they fall maxFenceLag
 //     behind. It also advances them past any foreign token it learns of. See leader.FenceClock for
