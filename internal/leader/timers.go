@@ -289,6 +289,6 @@ func (t *Term) Extend(ctx context.Context, call wire.ExtendCall) (wire.Code, err
 			return 0, cmp.Or(err, ErrNotLeader)
 		}
 	}
-	reply, err := t.Propose(ctx, raftfsm.Extend(call))
+	reply, err := t.Propose(ctx, raftfsm.Extend{Handle: call.Handle, Time: call.Time})
 	return reply.Code, err
 }

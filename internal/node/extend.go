@@ -9,6 +9,7 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -16,7 +17,7 @@ import (
 // needs no session and is retried until ctx is done. Retrying is safe, because a duplicate only
 // restarts the same timer. Extend returns the lock's cooldown.
 func (n *Node) Extend(ctx context.Context, h wire.Handle, d time.Duration) (cooldown time.Duration, _ error) {
-	call := wire.ExtendCall{Handle: h, Time: (d + time.Millisecond - 1).Milliseconds()}
+	call := wire.ExtendCall{Handle: h, Time: (d + time.Millisecond - 1).Milliseconds(), MayRefuse: true}
 	answer, err := peers.RetryRead(ctx, n.Peers, func() (wire.ExtendReply, error) {
 		reply, err := n.askShort(ctx, wire.CallExtend, call.Encode())
 		if err != nil {
@@ -32,6 +33,9 @@ func (n *Node) Extend(ctx context.Context, h wire.Handle, d time.Duration) (cool
 
 // extendError returns the error for answer, or nil if it reports success.
 func extendError(answer wire.ExtendReply) error {
+	if answer.IsRefused {
+		return session.ErrRefused
+	}
 	switch answer.Code {
 	case wire.CodeOK:
 		return nil
@@ -51,10 +55,29 @@ func (n *Node) handleExtend(ctx context.Context, term *leader.Term, body []byte)
 	if err != nil {
 		return nil, err
 	}
+	if l, isRefused := n.refusesExtension(term, call); isRefused {
+		return wire.ExtendReply{Code: wire.CodeInvalid, Cooldown: l.Cooldown, IsRefused: true}.Encode(), nil
+	}
 	code, err := term.Extend(ctx, call)
 	if err != nil {
 		return nil, err
 	}
 	l, _ := term.View().Outlasting(call.Handle.Fence)
 	return wire.ExtendReply{Code: code, Cooldown: l.Cooldown}.Encode(), nil
+}
+
+// refusesExtension returns the lock that call names, and reports whether the cluster must refuse to
+// extend it. Only the leader can tell, because the caller may not know the lock's cooldown.
+func (n *Node) refusesExtension(term *leader.Term, call wire.ExtendCall) (_ wire.Restored, isRefused bool) {
+	if !call.MayRefuse || n.retention(term) != wire.Refused {
+		return wire.Restored{}, false
+	}
+	l, exists := term.View().Outlasting(call.Handle.Fence)
+	ttl, _ := term.Replica.FSM.SessionTTL()
+	wanted := time.Duration(call.Time+l.Cooldown) * time.Millisecond
+	if !exists || l.Check != call.Handle.Check() || wanted <= ttl || wire.IsGocronKey(l.Keys[0]) {
+		return l.Restored, false
+	}
+	n.Dashboard.RecordRefusedLock(wanted)
+	return l.Restored, true
 }

@@ -502,9 +502,6 @@ func (g *Grant) isHeld() bool { return g.state == held }
 // isRecord reports whether g is an internal lock that a background job uses to store its state.
 func (g *Grant) isRecord() bool { return strings.HasPrefix(g.key, wire.RecordPrefix) }
 
-// isGocrons reports whether g is the lock that contrib/gocronlock holds while a job runs.
-func (g *Grant) isGocrons() bool { return strings.HasSuffix(g.key, wire.GocronSuffix) }
-
 // unlocks reports whether g releases a lock, whether ours or another process's. Drain waits for
 // such requests.
 func (g *Grant) unlocks() bool {

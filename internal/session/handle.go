@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -66,14 +65,12 @@ func (m *Manager) releaseOnce(ctx context.Context, h wire.Handle) error {
 // function commits that change, and returns the grant's cooldown. Extend then updates this
 // process's claim, if it has one, and waits until the witness covers the new expiry.
 func (m *Manager) Extend(ctx context.Context, h wire.Handle, d time.Duration, commit func() (time.Duration, error)) error {
-	if !m.isGocronsHandle(h) {
-		if err := m.admitExtension(ctx, d); err != nil {
-			return err
-		}
-	}
 	for {
 		cluster, began := m.cfg.Successor.Cluster(), m.cfg.Clock.Now()
 		cooldown, err := commit()
+		if errors.Is(err, ErrRefused) {
+			return m.refusalOf(d + cooldown)
+		}
 		m.noteExtension(h, began, d, err)
 		if err == nil {
 			err = m.recordExtension(ctx, h, d+cooldown)
@@ -83,14 +80,6 @@ func (m *Manager) Extend(ctx context.Context, h wire.Handle, d time.Duration, co
 			return err
 		}
 	}
-}
-
-// isGocronsHandle reports whether h belongs to one of this process's locks for contrib/gocronlock.
-func (m *Manager) isGocronsHandle(h wire.Handle) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	c := m.claimOfLocked(h)
-	return c != nil && strings.HasSuffix(c.keys[0], wire.GocronSuffix)
 }
 
 // Adopt moves the grant that h identifies to this process. The grant keeps its fencing token,

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -16,6 +17,9 @@ import (
 //
 // Invariant: a request is only refused by an answer that arrives after it has begun. The cluster
 // may have added a witness since the last one.
+
+// ErrRefused is how the leader refuses an extension by handle. Manager.Extend explains it.
+var ErrRefused = errors.New("the cluster stores no long locks")
 
 // terms is what the Manager knows of its cluster's terms. Manager.mu guards it.
 type terms struct {
@@ -183,7 +187,7 @@ func (m *Manager) refusesLocked(g *Grant) bool {
 // The grace period covers a SessionTTL. A job's locks end with its work, so a survivor restates
 // those that matter.
 func (m *Manager) mayRefuse(g *Grant, d time.Duration) bool {
-	return d > m.ttl() && !g.background && !g.isGocrons()
+	return d > m.ttl() && !g.background && !wire.IsGocronKey(g.key)
 }
 
 // refusalOf logs and returns the error for a lock that would outlast its session by d.

@@ -5,6 +5,8 @@ package wire
 type ExtendCall struct {
 	Handle Handle
 	Time   int64 // milliseconds from now until the grant expires
+	// MayRefuse means that the caller understands ExtendReply.IsRefused.
+	MayRefuse bool
 }
 
 // Encode returns the body of a CallExtend.
@@ -12,6 +14,7 @@ func (c ExtendCall) Encode() []byte {
 	w := NewWriter()
 	c.Handle.Encode(w)
 	w.Int(c.Time)
+	w.Bool(c.MayRefuse)
 	return w.Bytes()
 }
 
@@ -19,6 +22,7 @@ func (c ExtendCall) Encode() []byte {
 func DecodeExtendCall(body []byte) (ExtendCall, error) {
 	r := NewReader(body)
 	c := ExtendCall{Handle: DecodeHandle(r), Time: r.Int()}
+	c.MayRefuse = r.More() && r.Bool()
 	if c.Time <= 0 || c.Time > MaxTime {
 		r.Fail("a time limit of %d ms", c.Time)
 	}
@@ -32,6 +36,8 @@ type ExtendReply struct {
 	Reason string
 	// Cooldown is the lock's cooldown in ms, which counts toward ShortLimit.
 	Cooldown int64
+	// IsRefused means that nothing was changed, because the cluster's Retention is Refused.
+	IsRefused bool
 }
 
 // Encode returns the reply to a CallExtend.
@@ -40,6 +46,7 @@ func (e ExtendReply) Encode() []byte {
 	w.Uint(uint64(e.Code))
 	w.String(e.Reason)
 	w.Int(e.Cooldown)
+	w.Bool(e.IsRefused)
 	return w.Bytes()
 }
 
@@ -48,7 +55,7 @@ func DecodeExtendReply(body []byte) (ExtendReply, error) {
 	r := NewReader(body)
 	e := ExtendReply{Code: Code(small(r)), Reason: r.Text(MaxReason)}
 	if r.More() {
-		e.Cooldown = r.Int()
+		e.Cooldown, e.IsRefused = r.Int(), r.Bool()
 	}
 	return e, r.End()
 }

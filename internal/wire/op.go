@@ -10,10 +10,13 @@ const RecordPrefix = "distlock.job/"
 // a job started, and that it is still running.
 const GocronSuffix = "@gocron"
 
+// IsGocronKey reports whether key belongs to contrib/gocronlock.
+func IsGocronKey(key string) bool { return strings.HasSuffix(key, GocronSuffix) }
+
 // IsGocronMarker reports whether key only records a start of a gocron job. The lock that a running
 // job holds has the same suffix.
 func IsGocronMarker(key string) bool {
-	return strings.HasSuffix(key, GocronSuffix) && !strings.HasSuffix(key, "@run"+GocronSuffix)
+	return IsGocronKey(key) && !strings.HasSuffix(key, "@run"+GocronSuffix)
 }
 
 // Limits on sizes that a peer controls.

@@ -48,6 +48,8 @@ func TestVirtualAnExtensionIsNotConfirmedByTheNextCluster(t *testing.T) {
 		m, client := o.all[0], o.newClient()
 		h := o.lock(m, "k", distlock.Detached(longExpiry)).Handle()
 		result := make(chan error)
+		o.cutWitness(true)
+		time.AfterFunc(time.Second/2, func() { o.cutWitness(false) })
 		go func() { result <- client.Cluster().Extend(o.Until(time.Minute), h, time.Hour) }()
 		time.Sleep(50 * time.Millisecond) // committed, but not recorded
 		o.crashAndRestart(m)
@@ -103,8 +105,11 @@ func TestVirtualAShortenedExpiryStaysShort(t *testing.T) {
 }
 
 func (o outlasting) lateBy(m *world.Member, key string, end time.Time) time.Duration {
-	left := int64(0)
-	return time.Now().Add(time.Duration(left) * time.Millisecond).Sub(end)
+	holders, err := m.Cluster().Holders(o.Until(time.Minute), key)
+	if len(holders) != 1 || err != nil {
+		o.Fatalf("Holders(%q) = %v, %v, want one holder", key, holders, err)
+	}
+	return time.Now().Add(holders[0].ExpiresIn).Sub(end)
 }
 
 func TestVirtualALockExpiresAcrossShortLivedClusters(t *testing.T) {
@@ -121,23 +126,6 @@ func TestVirtualALockExpiresAcrossShortLivedClusters(t *testing.T) {
 			}
 		}
 		o.Errorf("a lock for %v is still held after %v, with %v to go", shortExpiry, time.Since(began), o.lateBy(m, "k", time.Now()))
-	})
-}
-
-func TestVirtualAServedBoundDoesNotRestart(t *testing.T) {
-	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
-		m := o.all[0]
-		o.fill(m)
-		o.crashAndRestart(m)
-		o.Unlock(o.lock(m, "k", distlock.Detached(longExpiry))) // waits out the bound
-		for i := range moreThanNamed {
-			_ = m.Cluster().ForceUnlock(o.Until(time.Second), fmt.Sprint("order/", i))
-		}
-		o.Succeeds(m.Leave(o.Until(time.Minute)))
-		m.Start()
-		began := time.Now()
-		o.lock(m, "k", distlock.Detached(longExpiry))
-		o.WantBetween("Lock after a clean shutdown", time.Since(began), 0, 2*time.Second)
 	})
 }
 
@@ -162,6 +150,7 @@ func TestVirtualShortLocksNeedNoWitnessAfterALeaderChange(t *testing.T) {
 				w.Within(time.Minute, "all votes", func() bool { return w.VoterCount() == 3 })
 				time.Sleep(2 * time.Minute)
 				o.all = w.LeaderFirst()
+				o.Unlock(o.lock(o.all[1], "k", distlock.Detached(shortExpiry))) // the first one waits for a write
 				o.cutWitness(true)
 				o.all[0].Crash()
 				o.Unlock(o.lock(o.all[1], "ordinary"))
@@ -176,10 +165,25 @@ func TestVirtualAnExtensionWithALongCooldownIsRecorded(t *testing.T) {
 	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
 		m := o.all[0]
 		l := o.lock(m, "k", distlock.Detached(5*time.Second), distlock.Cooldown(longExpiry))
-		end := time.Now().Add(time.Minute + longExpiry)
-		o.Succeeds(l.Extend(o.Until(time.Second), time.Minute))
+		o.Unlock(o.lock(m, "other", distlock.Detached(shortExpiry))) // so that a short extension needs no call
+		end := time.Now().Add(shortExpiry + longExpiry)
+		o.Succeeds(m.Cluster().Extend(o.Until(time.Second), l.Handle(), shortExpiry))
 		o.crashAndRestart(m)
-		o.wantLockedUntil(end, m, "k", distlock.Detached(5*time.Second), distlock.Cooldown(longExpiry))
+		o.wantLockedUntil(end, m, "k")
+	})
+}
+
+// The holder learns of each renewal in time, although no other lock is granted for 30 s.
+func TestVirtualAShortLockIsRenewedThroughATakeover(t *testing.T) {
+	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+		m, holder := o.all[0], o.newClient()
+		h := o.lock(holder, "k", distlock.Detached(shortExpiry)).Handle()
+		o.crashAndRestart(m)
+		for range 6 {
+			time.Sleep(shortExpiry / 3)
+			o.Succeeds(holder.Cluster().Extend(o.Until(shortExpiry/3), h, shortExpiry))
+		}
+		o.wantBusy(m, "k")
 	})
 }
 

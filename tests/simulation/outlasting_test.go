@@ -2,10 +2,10 @@ package simulation_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -13,6 +13,8 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/webtest"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/simulation/world"
@@ -21,8 +23,8 @@ import (
 // These tests check that detached locks and cooldowns outlast their cluster, and what that costs.
 
 const (
-	shortExpiry = wire.ShortLimit / 2
-	longExpiry  = wire.ShortLimit * 3 / 2
+	shortExpiry = wire.ShortLimit
+	longExpiry  = wire.ShortLimit * 3
 	// moreThanNamed is more locks than a witness record can name.
 	moreThanNamed = wire.MaxRestored + 10
 )
@@ -30,30 +32,32 @@ const (
 // outlasting is a service with the default timeouts, whose processes restart in place.
 type outlasting struct {
 	*world.World
-	store *distlocktest.Witness // nil if the service has no witness
-	all   []*world.Member       // the first leader comes first
+	store distlock.Witness // nil if the service has no witness
+	all   []*world.Member  // the first leader comes first
 }
 
-func withOutlasting(t *testing.T, n int, store *distlocktest.Witness, f func(o outlasting)) {
+func withOutlasting(t *testing.T, n int, store distlock.Witness, f func(o outlasting)) {
 	t.Helper()
-	world.Run(t, 1, func(w *world.World) {
-		w.Net.SetDelays(time.Millisecond, 0)
-		o := outlasting{World: w, store: store}
-		if store == nil {
-			w.Add(n, world.DefaultSessionTTL, world.Restarts)
-		}
-		for len(w.Members) < n {
-			o.newProcess()
-		}
-		for _, m := range w.Members {
-			m.Start()
-		}
-		o.awaitGrants(w.Members...)
-		w.Within(time.Minute, "all votes", func() bool { return w.VoterCount() == min(n, 3) || n == 2 })
-		time.Sleep(world.AMoment)
-		o.all = w.LeaderFirst()
-		f(o)
-	})
+	world.Run(t, 1, func(w *world.World) { f(startOutlasting(w, n, store)) })
+}
+
+func startOutlasting(w *world.World, n int, store distlock.Witness) outlasting {
+	w.Net.SetDelays(time.Millisecond, 0)
+	o := outlasting{World: w, store: store}
+	if store == nil {
+		w.Add(n, world.DefaultSessionTTL, world.Restarts, world.AcceptsLongLocks)
+	}
+	for len(w.Members) < n {
+		o.newProcess()
+	}
+	for _, m := range w.Members {
+		m.Start()
+	}
+	o.awaitGrants(w.Members...)
+	w.Within(time.Minute, "all votes", func() bool { return w.VoterCount() == min(n, 3) || n == 2 })
+	time.Sleep(world.AMoment)
+	o.all = w.LeaderFirst()
+	return o
 }
 
 func (o outlasting) newProcess() *world.Member {
@@ -79,12 +83,52 @@ func (o outlasting) awaitGrants(members ...*world.Member) {
 }
 
 // fill makes m hold more long locks than the record can name.
-func (o outlasting) fill(m *world.Member) {
+func (o outlasting) fill(m *world.Member) { o.lockMany(m, moreThanNamed, time.Hour) }
+
+// lockMany acquires n detached locks, whose keys begin with "order/".
+func (o outlasting) lockMany(m *world.Member, n int, expiry time.Duration) []*distlock.Lock {
+	const callers = 200
+	locks := make([]*distlock.Lock, n)
 	var calls sync.WaitGroup
-	for i := range moreThanNamed {
-		calls.Go(func() { o.lock(m, fmt.Sprint("order/", i), distlock.Detached(time.Hour)) })
+	for first := range min(n, callers) {
+		calls.Go(func() {
+			for i := first; i < n; i += callers {
+				locks[i] = o.lock(m, fmt.Sprint("order/", i), distlock.Detached(expiry))
+			}
+		})
 	}
 	calls.Wait()
+	return locks
+}
+
+// wantExactly checks that, of the keys of lockMany, just those of the given locks are held.
+func (o outlasting) wantExactly(m *world.Member, locks []*distlock.Lock) {
+	o.T.Helper()
+	o.awaitGrants(m)
+	all, err := m.Cluster().Locks(o.Until(time.Minute), "order/")
+	o.Succeeds(err)
+	held := map[string]bool{}
+	for _, l := range all {
+		held[l.Key] = true
+	}
+	for _, l := range locks {
+		if !held[l.Key()] {
+			o.Fatalf("an acknowledged grant is lost: %q is free, and %d keys are held, want %d", l.Key(), len(held), len(locks))
+		}
+	}
+	if len(held) != len(locks) {
+		o.Errorf("no other request explains a refusal: %d keys are held, want %d", len(held), len(locks))
+	}
+}
+
+// wantFinding checks that m's dashboard has a finding with the given ID and level.
+func (o outlasting) wantFinding(m *world.Member, id string, level diagnose.Level) {
+	o.T.Helper()
+	var page diagnose.Overview
+	o.Succeeds(json.Unmarshal(webtest.Send(m.Cluster().Handler(), "GET /overview").Body.Bytes(), &page))
+	if !slices.ContainsFunc(page.Findings, func(f diagnose.Finding) bool { return f.ID == id && f.Level == level }) {
+		o.Errorf("got the findings %+v, want %q with the level %q", page.Findings, id, level)
+	}
 }
 
 func (o outlasting) crashAndRestart(members ...*world.Member) {
@@ -169,7 +213,7 @@ func TestVirtualALockOutlastsItsCluster(t *testing.T) {
 	} {
 		for kind, option := range map[string]distlock.LockOption{"detached": distlock.Detached(longExpiry), "cooldown": distlock.Cooldown(longExpiry)} {
 			t.Run(name+"/"+kind, func(t *testing.T) {
-				var store *distlocktest.Witness
+				var store distlock.Witness
 				if c.hasWitness {
 					store = distlocktest.NewWitness()
 				}
@@ -199,8 +243,6 @@ func TestVirtualAStandInAnswersToTheOldHandle(t *testing.T) {
 		o.awaitGrants(o.all...)
 
 		o.WantFailure("CheckFence", c.CheckFence(o.Until(time.Second), "k", old.Fence()), "", distlock.ErrStaleFence)
-		_, err := c.Adopt(o.Until(time.Second), h)
-		o.WantFailure("Adopt", err, "", distlock.ErrNotHeld)
 
 		time.Sleep(longExpiry)
 		o.crashAndRestart(o.all...) // the stand-in is passed on like any other lock
@@ -251,87 +293,112 @@ func TestVirtualAFreedLockLeavesTheRecord(t *testing.T) {
 	}
 }
 
-func TestVirtualTheRecordCoversEveryLongExpiry(t *testing.T) {
+// Each case crashes right after its last call. The rival asks for an ordinary lock.
+func TestVirtualTheWitnessCoversEveryExpiry(t *testing.T) {
+	extend := func(o outlasting, l *distlock.Lock, d time.Duration) (end time.Time) {
+		end = time.Now().Add(d)
+		o.Succeeds(l.Extend(o.Until(time.Second), d))
+		return end
+	}
 	for name, last := range map[string]func(o outlasting, m *world.Member) (end time.Time){
-		"a first extension": func(o outlasting, m *world.Member) time.Time {
-			l := o.lock(m, "k", distlock.Detached(shortExpiry))
-			end := time.Now().Add(longExpiry)
-			o.Succeeds(l.Extend(o.Until(time.Second), longExpiry))
+		"a short lock": func(o outlasting, m *world.Member) time.Time {
+			end := time.Now().Add(shortExpiry)
+			o.lock(m, "k", distlock.Detached(shortExpiry))
 			return end
+		},
+		"a short extension": func(o outlasting, m *world.Member) time.Time {
+			return extend(o, o.lock(m, "k", distlock.Detached(time.Second)), shortExpiry)
+		},
+		"a short cooldown that was held for long": func(o outlasting, m *world.Member) time.Time {
+			const cooldown = shortExpiry - fixture.DefaultSessionTTL
+			o.lock(m, "k", distlock.Cooldown(cooldown))
+			time.Sleep(5 * time.Minute)
+			return time.Now().Add(fixture.DefaultSessionTTL + cooldown)
+		},
+		"a first long extension": func(o outlasting, m *world.Member) time.Time {
+			return extend(o, o.lock(m, "k", distlock.Detached(shortExpiry)), longExpiry)
+		},
+		"a longer extension": func(o outlasting, m *world.Member) time.Time {
+			l := o.lock(m, "k", distlock.Detached(longExpiry))
+			extend(o, l, longExpiry)
+			return extend(o, l, 2*longExpiry)
 		},
 		"a renewal without a write": func(o outlasting, m *world.Member) time.Time {
-			h := o.lock(m, "k", distlock.Detached(longExpiry)).Handle()
-			o.Succeeds(m.Cluster().Extend(o.Until(time.Second), h, longExpiry))
-			time.Sleep(longExpiry / 3)
-			end := time.Now().Add(longExpiry)
-			o.Succeeds(m.Cluster().Extend(o.Until(10*time.Millisecond), h, longExpiry))
-			return end
-		},
-		"a lock that does not fit": func(o outlasting, m *world.Member) time.Time {
 			o.fill(m)
+			l := o.lock(m, "k", distlock.Detached(longExpiry))
+			extend(o, l, longExpiry)
+			time.Sleep(longExpiry / 3)
+			return extend(o, l, longExpiry)
+		},
+		"a key that looks like a job's": func(o outlasting, m *world.Member) time.Time {
 			end := time.Now().Add(longExpiry)
-			o.lock(m, "k", distlock.Detached(longExpiry))
+			_, err := m.Cluster().LockAll(o.Until(time.Second), []string{"a@gocron", "k"}, distlock.Detached(longExpiry))
+			o.Succeeds(err)
 			return end
 		},
-		"a lock in a stream": func(o outlasting, m *world.Member) time.Time {
-			for began := time.Now(); time.Since(began) < 3*time.Second; time.Sleep(100 * time.Millisecond) {
-				o.Unlock(o.lock(m, "other", distlock.Detached(longExpiry)))
+		"the first lock in a page": func(o outlasting, m *world.Member) time.Time {
+			for i := range moreThanNamed {
+				o.Unlock(o.lock(m, fmt.Sprint("order/", i), distlock.Detached(longExpiry)))
 			}
-			began := time.Now()
-			o.lock(m, "k", distlock.Detached(longExpiry))
-			o.WantBetween("a Lock in a stream", time.Since(began), 0, 10*time.Millisecond)
-			return began.Add(longExpiry)
+			time.Sleep(5 * time.Minute) // the record counts no page any more
+			end := time.Now().Add(longExpiry)
+			_, err := m.Cluster().LockAll(o.Until(time.Second), tooLargeForTheRecord("k"), distlock.Detached(longExpiry))
+			o.Succeeds(err)
+			return end
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+			withOutlasting(t, 1, newPagedStore(), func(o outlasting) {
 				end := last(o, o.all[0])
 				o.crashAndRestart(o.all...)
-				o.wantLockedUntil(end, o.all[0], "k", distlock.Detached(longExpiry))
+				o.wantLockedUntil(end, o.all[0], "k")
 			})
 		})
 	}
 }
 
-func TestVirtualOnlyOutlastingCallsWaitForTheBound(t *testing.T) {
-	withOutlasting(t, 2, distlocktest.NewWitness(), func(o outlasting) {
-		o.crashAndRestart(o.all...)
-		began, m := time.Now(), o.all[0]
-		var waiter sync.WaitGroup
-		waiter.Go(func() {
-			o.lock(m, "k", distlock.Detached(shortExpiry))
-			o.WantBetween("a short detached lock", time.Since(began), shortExpiry, shortExpiry+2*time.Second)
-		})
-		o.Unlock(o.lock(m, "k")) // the waiter isn't in the queue
-		o.lock(m, "migrations", distlock.Detached(time.Hour))
-		o.WantBetween("an ordinary lock and a long one", time.Since(began), 0, m.Config.SessionTTL+2*time.Second)
+// tooLargeForTheRecord returns key and some more, so that their lock must go into a page.
+func tooLargeForTheRecord(key string) []string {
+	keys := []string{key}
+	for i := range witness.MaxNamed/wire.MaxKey + 1 {
+		keys = append(keys, fmt.Sprintf("%0*d", wire.MaxKey, i))
+	}
+	return keys
+}
 
-		_, err := m.Cluster().Lock(o.Until(time.Second), "other", distlock.Detached(shortExpiry))
-		o.WantFailure("a call that times out", err, "the previous cluster may have left the key detached", context.DeadlineExceeded)
-		if page := webtest.Send(m.Cluster().Handler(), "GET /overview").Body.String(); !strings.Contains(page, `"detached-wait"`) {
-			o.Errorf("the overview doesn't explain the wait: %s", page)
+func TestVirtualShortLocksOnlyProlongTheGracePeriodWhileTheyAreInUse(t *testing.T) {
+	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+		m := o.all[0]
+		takeover := func() time.Duration {
+			began := time.Now()
+			o.crashAndRestart(m)
+			o.awaitGrants(m)
+			return time.Since(began)
 		}
-		waiter.Wait()
+		plain := takeover()
+		o.Unlock(o.lock(m, "k", distlock.Detached(shortExpiry)))
+		o.WantBetween("the extra wait for short locks", takeover()-plain, 0, 21*time.Second)
 
-		late := o.newProcess() // the wait counts from the takeover, not from a process's start
-		late.Start()
-		o.awaitGrants(late)
-		_, err = late.Cluster().Lock(o.Until(100*time.Millisecond), "late", distlock.Detached(shortExpiry))
-		o.Succeeds(err)
+		o.Unlock(o.lock(m, "k", distlock.Detached(shortExpiry)))
+		time.Sleep(4 * time.Minute)
+		o.WantBetween("a takeover long after the last short lock", takeover(), 0, plain+time.Second/2)
 	})
 }
 
-func TestVirtualACleanShutdownLeavesNoBound(t *testing.T) {
+func TestVirtualNothingWaitsAfterACleanShutdown(t *testing.T) {
 	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
 		m := o.all[0]
 		o.lock(m, "expires", distlock.Detached(longExpiry))
+		time.Sleep(longExpiry - 5*time.Second)
+		short := o.lockMany(m, moreThanNamed, shortExpiry)
 		o.Succeeds(m.Leave(o.Until(time.Minute)))
-		time.Sleep(2 * longExpiry)
+		time.Sleep(10 * time.Second)
 		m.Start()
 		for _, key := range []string{"free", "expires"} {
 			_, err := m.Cluster().TryLock(o.Until(time.Second), key, distlock.Detached(shortExpiry))
 			o.Succeeds(err)
 		}
+		o.wantExactly(m, short)
 	})
 }
 
@@ -340,6 +407,7 @@ func TestVirtualOnlyNewLongLocksWaitOutAWitnessOutage(t *testing.T) {
 		m := o.all[1]
 		renewed := o.lock(m, "renewed", distlock.Detached(longExpiry))
 		o.Succeeds(renewed.Extend(o.Until(time.Second), longExpiry))
+		o.Unlock(o.lock(m, "short", distlock.Detached(shortExpiry))) // the first one waits for a write
 		o.cutWitness(true)
 
 		began := time.Now()
@@ -413,7 +481,7 @@ func TestVirtualAReadWaitsForALockThatMayBeRestored(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			world.Run(t, 3, func(w *world.World) {
-				w.Add(3)
+				w.Add(3, world.AcceptsLongLocks)
 				w.StartVoters(3)
 				order := w.LeaderFirst()
 				survivor := order[2].Cluster()

@@ -19,7 +19,7 @@ type wrongReform struct {
 }
 
 func reformWrongly(w *world.World) wrongReform {
-	w.Add(3, func(m *world.Member) { m.Config.SessionTTL = 30 * time.Second })
+	w.Add(3, world.AcceptsLongLocks, func(m *world.Member) { m.Config.SessionTTL = 30 * time.Second })
 	w.StartVoters(3)
 	order := w.LeaderFirst()
 	wrong := order[2]
@@ -77,10 +77,40 @@ func TestVirtualAnExtensionOutlastsAWrongReform(t *testing.T) {
 	})
 }
 
+// The extension makes the new cluster win, after its grace period. It has never seen these locks.
+func TestVirtualTheLosersLocksOutlastAWrongReform(t *testing.T) {
+	world.Run(t, 3, func(w *world.World) {
+		r := reformWrongly(w)
+		o, majority := outlasting{World: w}, w.Others(r.Member)
+		o.lock(majority[0], "payment", distlock.Detached(time.Hour))
+		o.lock(majority[1], "report", distlock.Cooldown(time.Hour))
+		w.Succeeds(r.Cluster().Extend(w.Until(10*time.Second), r.detached.Handle(), 2*time.Hour))
+		w.Succeeds(r.Cluster().WaitReady(w.Until(2 * time.Minute)))
+		w.Net.HealAll()
+		w.Within(time.Minute, "one cluster", func() bool { return majority[0].ClusterID() == r.ClusterID() })
+		time.Sleep(time.Second)
+		for _, key := range []string{"payment", "report", "detached"} {
+			o.wantBusy(r.Member, key)
+		}
+	})
+}
+
+// The new cluster's stand-in is out of date, so it must not come back with the loser's processes.
+func TestVirtualAWrongReformRevivesNoLock(t *testing.T) {
+	world.Run(t, 3, func(w *world.World) {
+		r := reformWrongly(w)
+		rival := w.Others(r.Member)[0]
+		w.Succeeds(rival.Cluster().Release(w.Until(time.Minute), r.detached.Handle()))
+		w.Net.HealAll()
+		time.Sleep(time.Minute)
+		outlasting{World: w}.wantFree(rival, "detached")
+	})
+}
+
 // A stray process has never granted a lock, and its cluster is the older one.
 func TestVirtualRestoredLocksOutrankAnEmptyCluster(t *testing.T) {
 	world.Run(t, 3, func(w *world.World) {
-		w.Add(3, world.Restarts)
+		w.Add(3, world.Restarts, world.AcceptsLongLocks)
 		w.StartVoters(3)
 		order := w.LeaderFirst()
 		restarted, holder := order[:2], order[2]

@@ -140,7 +140,7 @@ func (ch *pairChecker) end() {
 	case p.World.T.Failed():
 	case !ch.allowed.newCluster || world.ClusterOf(c) == p.Anchor.Cluster:
 		err = c.CheckFence(p.World.Until(world.ServedWithin), swarm.AnchorKey, p.Anchor.Fence)
-	case p.Anchor.IsRecorded || ch.holderWasThere():
+	case p.StoresLocks() || ch.holderWasThere():
 		err = p.CheckStandIn()
 	}
 	if err != nil {

@@ -151,8 +151,11 @@ func (ch *Checker) granted(p *Process, c world.Claim, asked world.CallStart, loc
 		w.Note("m%d holds %q with fence %d", p.Host.Index, keptKey, lock.Fence())
 	}
 	h.hold = w.History.GrantedAs(c, p.Host.Index, asked, lock)
-	if early := time.Until(ch.reserved[keyOfCluster{h.cluster, lock.Key()}].until); early > 0 && !h.cluster.IsZero() {
-		w.Errorf("a reserved key was granted %s early: %v", early, h.hold)
+	for _, cluster := range ch.granting {
+		isBinding := cluster == h.cluster || ch.swarm.storesLocks.Load()
+		if early := time.Until(ch.reserved[keyOfCluster{cluster, lock.Key()}].until); early > 0 && isBinding && !h.cluster.IsZero() {
+			w.Errorf("a reserved key was granted %s early: %v", early, h.hold)
+		}
 	}
 	return h
 }
@@ -204,8 +207,9 @@ func (ch *Checker) countsAnswer(p *Process) bool {
 	return p.WouldRun() && ch.endedBy == "" && slices.Contains(ch.granting, id)
 }
 
-// reserve records that h's cluster must not grant h's key again before until. It replaces any
-// earlier reservation for h, but not one for a later grant.
+// reserve records that h's cluster must not grant h's key again before until. Nor must a later
+// cluster, if the witness has stored the locks. It replaces any earlier reservation for h, but not
+// one for a later grant.
 func (ch *Checker) reserve(h *Hold, until time.Time) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
@@ -288,8 +292,6 @@ type Anchor struct {
 	Cluster wire.UUID
 	Fence   distlock.Fence
 	Holder  *distlock.Cluster
-	// IsRecorded is set as long as the fleet keeps the anchor in its witness record.
-	IsRecorded bool
 }
 
 // TakeAnchor acquires the anchor lock. At the end of the run, it reveals whether the cluster kept
@@ -300,8 +302,13 @@ func (s *Swarm) TakeAnchor() {
 	if err != nil {
 		s.World.Fatalf("the anchor: %v", err)
 	}
-	s.Anchor = Anchor{world.ClusterOf(c), lock.Fence(), c, s.Plan.HasWitness() && !s.Plan.isDurable()}
+	s.Anchor = Anchor{world.ClusterOf(c), lock.Fence(), c}
+	s.storesLocks.Store(s.Plan.HasWitness() && !s.Plan.isDurable())
 }
+
+// StoresLocks reports whether the fleet has kept its detached locks in one witness record, ever
+// since the anchor was taken.
+func (s *Swarm) StoresLocks() bool { return s.storesLocks.Load() }
 
 // checkAnchor checks that the first cluster still holds the anchor, unless it was allowed to
 // terminate. A durable cluster may only terminate through Reform, removing the DataDir setting or,
@@ -316,7 +323,7 @@ func (s *Swarm) checkAnchor() {
 	switch {
 	case s.Anchor.Fence == 0:
 		return
-	case hasEnded && !mustLast && s.Anchor.IsRecorded && !s.Checker.hasEndedChecks():
+	case hasEnded && !mustLast && s.StoresLocks() && !s.Checker.hasEndedChecks():
 		if err := s.CheckStandIn(); err != nil {
 			s.World.Errorf("a detached lock is lost: %v", err)
 		}

@@ -112,6 +112,7 @@ func (s *Swarm) createIn(service swarmService, rng *rand.Rand, name, dir string,
 		// covers that case.
 		h.skew.Store(int64(world.OneOf[time.Duration](rng, 48, 24, 0) * time.Hour))
 	}
+	r.Hooks.AcceptsLongLocks = true // every plan has an anchor, even without storage
 	r.Hooks.Wall = func() time.Time { return time.Now().Add(time.Duration(h.skew.Load())) }
 	s.World.Note("m%d is %s on %s", r.Index, name, machine)
 
@@ -131,7 +132,7 @@ func (s *Swarm) use(next Settings) {
 		s.Checker.breaks(ttlIsNotShortened)
 	}
 	s.previous, s.Settings, s.Durable = s.Settings, next, next.Durable
-	s.Anchor.IsRecorded = s.Anchor.IsRecorded && next.witness && !next.Durable
+	s.storesLocks.Store(s.StoresLocks() && next.witness && !next.Durable)
 	s.longest.TTL, s.longest.witnessTimeout = max(s.longest.TTL, next.TTL), max(s.longest.witnessTimeout, s.Plan.longestTimeout(next))
 	s.longestTTL.Store(int64(s.longest.TTL))
 }

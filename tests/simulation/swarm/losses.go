@@ -19,7 +19,7 @@ import (
 
 // afterSilence returns the time limit for a takeover that must wait out the witness timeout.
 func (s *Swarm) afterSilence() time.Duration {
-	return s.longest.witnessTimeout + s.Settings.TTL + world.TakeoverSlack
+	return s.longest.witnessTimeout + s.grace(s.Settings.TTL) + world.TakeoverSlack
 }
 
 // afterUnprovenEnd returns the time limit for a takeover that only a Platform can speed up.
@@ -53,7 +53,7 @@ func (s *Swarm) crashMostVoters(step swarmStep) {
 func (s *Swarm) restartTwoVoters(step swarmStep) {
 	voters, before := s.beginEvent(step), s.StoredRecord().Takeovers
 	s.crash(voters[:2], 0)
-	s.keepsPromise(s.Replicas, s.Settings.TTL+restartSlack)
+	s.keepsPromise(s.Replicas, s.grace(s.Settings.TTL)+restartSlack)
 	if takeovers := s.StoredRecord().Takeovers - before; takeovers != 1 {
 		s.World.Errorf("the restart has caused %d takeovers, want 1", takeovers)
 	}
@@ -263,5 +263,5 @@ func (s *Swarm) failATakeover(step swarmStep) {
 		_, swapped, err = s.Witness.store.Swap(s.Ctx, fixture.DefaultGroup, version, data)
 		s.World.Succeeds(err)
 	}
-	s.keepsPromise(s.Replicas, candidate.Timeout+s.Settings.TTL+world.TakeoverSlack)
+	s.keepsPromise(s.Replicas, candidate.Timeout+s.grace(s.Settings.TTL)+world.TakeoverSlack)
 }

@@ -45,7 +45,7 @@ func (p *Plan) useOnlyTheWitness(*rand.Rand) {
 // deleteRecord drops the witness's table just before new processes start. In most runs, step's
 // targets also lose the witness, so that the leader may be unable to restore the record.
 func (s *Swarm) deleteRecord(step swarmStep) {
-	s.Anchor.IsRecorded = false
+	s.storesLocks.Store(false)
 	s.awaitCalm()
 	if !world.OneIn(step.rng, 4) {
 		s.troubleWitness(s.beginFault(step), step, world.OneOf(step.rng, WitnessIsDown, WitnessHangs, WitnessIsLocked))

@@ -251,9 +251,9 @@ func (s *Swarm) restartWithProof(step swarmStep) {
 		s.RestartInPlace(r, graceful, world.RandomDuration(step.rng, 500*time.Millisecond))
 	}
 	s.Settle()
-	limit := s.Settings.TTL + restartSlack
+	limit := s.grace(s.Settings.TTL) + restartSlack
 	if s.Plan.Size > 3 { // the standbys must abandon the cluster too
-		limit = s.Settings.TTL + world.TakeoverSlack
+		limit = s.grace(s.Settings.TTL) + world.TakeoverSlack
 	}
 	s.mustServe(s.Replicas, limit+s.someRoundTrips(), "the restarts prove the deaths")
 }

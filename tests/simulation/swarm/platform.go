@@ -126,5 +126,5 @@ var onOneVoter = swarmFocus{
 func (s *Swarm) killOnlyVoter(step swarmStep) {
 	s.ageVoters()
 	s.killMachines(step.rng, s.beginEvent(step))
-	s.keepsPromise(s.Replicas, world.DefaultTimeout+s.Settings.TTL+world.TakeoverSlack)
+	s.keepsPromise(s.Replicas, world.DefaultTimeout+s.grace(s.Settings.TTL)+world.TakeoverSlack)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/sim/simhost"
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -102,9 +103,25 @@ func (s *Swarm) awaitRisingFences(deadline time.Time) {
 	}
 }
 
+// noteExpiry must be called before a lock is requested or extended that outlasts its cluster by d.
+func (s *Swarm) noteExpiry(d time.Duration) {
+	d = (d + time.Second - 1).Truncate(time.Second)
+	for d <= wire.ShortLimit {
+		if was := s.longestShort.Load(); int64(d) <= was || s.longestShort.CompareAndSwap(was, int64(d)) {
+			return
+		}
+	}
+}
+
+// grace returns how long a takeover's grace period may last: for the given SessionTTL, or for the
+// longest short lock.
+func (s *Swarm) grace(ttl time.Duration) time.Duration {
+	return max(ttl, time.Duration(s.longestShort.Load()))
+}
+
 // recoveryLimit returns how soon all processes must be able to lock after any mix of faults.
 func (s *Swarm) recoveryLimit() time.Duration {
-	limit := s.longest.witnessTimeout + s.longest.TTL + world.TakeoverSlack
+	limit := s.longest.witnessTimeout + s.grace(s.longest.TTL) + world.TakeoverSlack
 	if !s.reliesOnWitness() || s.Durable {
 		limit = cmp.Or(s.Plan.demands.servedWithin, world.ServedWithin)
 	}

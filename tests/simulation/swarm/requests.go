@@ -105,6 +105,9 @@ func (k *Worker) LockIn(ctx context.Context, r LockRequest) *Hold {
 
 // begin must be called before a lock call. Pass the call's result to granted or failed.
 func (k *Worker) begin(r LockRequest) *lockCall {
+	if r.hasTimer() {
+		k.swarm.noteExpiry(cmp.Or(r.detached, time.Duration(k.swarm.longestTTL.Load())) + r.cooldown)
+	}
 	return k.swarm.refusals.begin(k.Process, r.withDefaults(k.swarm.Plan.defaults))
 }
 

@@ -280,7 +280,7 @@ func (s *Swarm) addWitnessWithoutPeers(step swarmStep) {
 	s.listsNothing.Store(true)
 	s.change(func(next *Settings) { next.witness, next.noExpect = true, true })
 	renewal := s.BeginRenewal(step.rng, s.Pick(step.rng, 1)[0])
-	s.Wait(s.Settings.witnessTimeout + s.Settings.TTL + world.TakeoverSlack)
+	s.Wait(s.Settings.witnessTimeout + s.grace(s.Settings.TTL) + world.TakeoverSlack)
 	s.Record("discovery lists the fleet again")
 	s.listsNothing.Store(false)
 	s.finishRenewal(renewal)

@@ -102,6 +102,7 @@ func (k *Worker) extendByHandle() {
 	if !world.SleepWithin(k.Ctx, lasts-ahead) {
 		return
 	}
+	k.swarm.noteExpiry(next)
 	other, nextEnds := k.anywhere(), time.Now().Add(next)
 	if nextEnds.Before(ends) {
 		ends = nextEnds

@@ -51,8 +51,10 @@ type Swarm struct {
 	// Other goroutines use these too.
 	listsNothing      atomic.Bool  // discovery returns no addresses
 	hasAdoptedWitness atomic.Bool  // see adoptWitness
+	storesLocks       atomic.Bool  // see StoresLocks
 	isFilled          atomic.Bool  // a step is filling the state up to MaxState
 	longestTTL        atomic.Int64 // longest.TTL
+	longestShort      atomic.Int64 // the longest short lock that a call has asked for; see grace
 	processes         sync.Map     // each platformProcess, by its ID
 	allowed           sync.Map     // the allowances used so far
 

@@ -20,6 +20,7 @@ const timerSlack = 2 * time.Second
 // checked by Checker.reserve.
 func (s *Swarm) startTimer() {
 	lasts := 2*time.Second + world.RandomDuration(s.World.Rand, 8*time.Second)
+	s.noteExpiry(lasts)
 	lock, err := s.Replicas[0].Cluster().Lock(s.World.Until(world.ServedWithin), timerKey, distlock.Detached(lasts), distlock.Wait(world.ServedWithin))
 	if err != nil {
 		s.World.Fatalf("the timer: %v", err)
@@ -77,6 +78,7 @@ func (s *Swarm) handTimerOver(step swarmStep) {
 	}
 	lock := s.mustLock(leader, request)
 	if request.detached != lasts {
+		s.noteExpiry(lasts)
 		s.World.Succeeds(leader.Cluster().Extend(s.World.Until(world.ServedWithin), lock.Handle(), lasts))
 	}
 	ends := time.Now().Add(lasts)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -216,6 +217,12 @@ func (a faultyAccess) Swap(ctx context.Context, group, version string, record []
 
 // report passes a swap that took effect to the callbacks.
 func (a faultyAccess) report(group string, was, now []byte, late bool) {
+	if strings.Contains(group, ".locks-") {
+		if _, invalid := witness.DecodePage(now); invalid != nil {
+			a.r.World.Errorf("%s has written a page that nobody can read: %v", a.r.Name, invalid)
+		}
+		return
+	}
 	change := recordChange{writer: a.r, late: late}
 	var invalid error
 	change.now, invalid = witness.Decode(now)

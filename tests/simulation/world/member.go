@@ -53,6 +53,10 @@ func Restarts(m *Member) { m.Proof = m.host().Proof() }
 // OnDisk is an option for [World.Add] that gives m a fresh DataDir.
 func OnDisk(m *Member) { m.Config.DataDir = m.World.T.TempDir() }
 
+// AcceptsLongLocks is an option for [World.Add] that makes a cluster without a witness or a DataDir
+// accept detached locks and cooldowns of any duration, as it does on loopback.
+func AcceptsLongLocks(m *Member) { m.Hooks.AcceptsLongLocks = true }
+
 // DefaultSessionTTL is an option for [World.Add] that restores the library's default SessionTTL.
 // Members otherwise use 2 s, to keep runs short.
 func DefaultSessionTTL(m *Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL }

@@ -27,6 +27,13 @@ type row struct {
 // NewTable returns an empty Table.
 func NewTable() *Table { return &Table{rows: map[string]row{}} }
 
+// Delete deletes one record.
+func (t *Table) Delete(name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.rows, name)
+}
+
 // Drop deletes all records. Their versions are never reused.
 func (t *Table) Drop() {
 	t.mu.Lock()

@@ -1,0 +1,177 @@
+package simulation_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+// These tests continue outlasting_test.go with the locks that a cluster refuses or holds back.
+
+func TestVirtualAClusterWithoutStorageRefusesLongLocks(t *testing.T) {
+	const ttl = fixture.DefaultSessionTTL
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3, world.DefaultSessionTTL)
+		w.StartVoters(3)
+		o := outlasting{World: w}
+		client := w.NewMember() // its own settings would accept any duration
+		client.Config.NoVote, client.Config.Expect, client.Config.SessionTTL = true, 1, time.Minute
+		client.Start()
+		o.awaitGrants(client)
+		c := client.Cluster()
+		before, err := c.Stats(w.Until(time.Second))
+		w.Succeeds(err)
+
+		wantRefusal := func(what string, err error) {
+			w.WantFailure(what, err, "a Witness or a DataDir", distlock.ErrInvalid)
+		}
+		for _, opts := range [][]distlock.LockOption{
+			{distlock.Detached(ttl + time.Second)},
+			{distlock.Cooldown(time.Hour)},
+			{distlock.Detached(ttl), distlock.Cooldown(time.Second)},
+		} {
+			_, err := c.Lock(w.Until(time.Second), "k", opts...)
+			if err == nil {
+				w.Fatalf("an acknowledged grant is lost with its cluster, because nothing stores it")
+			}
+			wantRefusal("Lock", err)
+		}
+		if after, err := c.Stats(w.Until(time.Second)); err != nil || after.Grants != before.Grants {
+			w.Errorf("Stats() = %+v, %v, want %d grants as before the refusals", after, err, before.Grants)
+		}
+		w.WantLogged("a long detached lock or cooldown is refused")
+		o.wantFinding(w.Members[1], "long-lock-refused", diagnose.Bad)
+
+		l := o.lock(client, "k", distlock.Detached(ttl))
+		wantRefusal("Lock.Extend", l.Extend(w.Until(time.Second), time.Hour))
+		wantRefusal("Cluster.Extend", c.Extend(w.Until(time.Second), l.Handle(), time.Hour))
+		w.Succeeds(l.Extend(w.Until(time.Second), ttl))
+		h := o.lock(client, "cools", distlock.Detached(ttl/2), distlock.Cooldown(ttl/2)).Handle()
+		wantRefusal("Cluster.Extend with a cooldown", w.Members[0].Cluster().Extend(w.Until(time.Second), h, ttl))
+		w.Succeeds(o.lock(client, "ttl", distlock.TTL(time.Hour), distlock.Cooldown(ttl)).Extend(w.Until(time.Second), 2*time.Hour))
+
+		ctx, stop := context.WithTimeout(w.T.Context(), time.Minute)
+		defer stop()
+		hasRun := false
+		err = c.RunSingleton(ctx, "mailer", func(context.Context) error { hasRun = true; stop(); return nil }, distlock.Cooldown(time.Hour))
+		if !hasRun {
+			w.Errorf("a job with a long cooldown has not run: %v", err)
+		}
+	})
+}
+
+func TestVirtualALoneProcessAcceptsLongLocks(t *testing.T) {
+	world.Run(t, 1, func(w *world.World) {
+		m := w.NewMember()
+		m.Config.Expect, m.Config.Peers = 1, nil
+		m.Start()
+		outlasting{World: w}.lock(m, "k", distlock.Detached(time.Hour))
+	})
+}
+
+// The client has been refused before, and keeps its session throughout.
+func TestVirtualLongLocksWorkOnceAWitnessIsAdded(t *testing.T) {
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3, world.DefaultSessionTTL)
+		w.StartVoters(3)
+		voters, client, store := w.LeaderFirst(), w.NewMember(), distlocktest.NewWitness()
+		client.Config.NoVote = true
+		lock := func() error {
+			_, err := client.Cluster().Lock(w.Until(world.AMoment), "k", distlock.Detached(time.Hour))
+			return err
+		}
+		client.Start()
+		outlasting{World: w}.awaitGrants(client)
+		for _, m := range voters {
+			w.WantFailure("Lock", lock(), "", distlock.ErrInvalid)
+			w.LeaveInTurn(m)
+			m.Config.Witness = store
+			m.Start()
+			w.Within(time.Minute, "all votes", func() bool { return w.VoterCount() == 3 })
+		}
+		time.Sleep(world.AMoment)
+		w.Succeeds(lock())
+		if named := w.ReadRecord(store).Detached.Named; len(named) != 1 {
+			w.Errorf("the record names the locks %+v, want one", named)
+		}
+	})
+}
+
+// A follower's commit takes two round trips. With a witness, the first short lock has warmed up.
+func TestVirtualADetachedLockTakesTwoCommitsAndNoCall(t *testing.T) {
+	const rtt = 100 * time.Millisecond
+	for name, c := range map[string]struct {
+		setUp  func(*world.Member, distlock.Witness)
+		expiry time.Duration
+	}{
+		"no storage": {func(*world.Member, distlock.Witness) {}, fixture.DefaultSessionTTL},
+		"on disk":    {func(m *world.Member, _ distlock.Witness) { world.OnDisk(m) }, time.Hour},
+		"on disk with a witness": {func(m *world.Member, store distlock.Witness) {
+			world.OnDisk(m)
+			m.Config.Witness, m.Config.Expect = store, 3
+		}, time.Hour},
+		"a witness": {func(m *world.Member, store distlock.Witness) { m.Config.Witness = store }, shortExpiry},
+	} {
+		t.Run(name, func(t *testing.T) {
+			world.Run(t, 1, func(w *world.World) {
+				store := distlocktest.NewWitness()
+				w.Add(3, world.DefaultSessionTTL, func(m *world.Member) { c.setUp(m, store) })
+				w.StartVoters(3)
+				o := outlasting{World: w}
+				o.awaitGrants(w.Members...)
+				m := w.LeaderFirst()[1]
+				if c.expiry == shortExpiry {
+					o.Unlock(o.lock(m, "k", distlock.Detached(c.expiry)))
+				}
+				w.Net.SetDelays(rtt/2, 0)
+				for range 20 {
+					began := time.Now()
+					l := o.lock(m, "k", distlock.Detached(c.expiry))
+					w.Succeeds(l.Extend(w.Until(time.Second), c.expiry))
+					o.Unlock(l)
+					w.WantBetween("four commits", time.Since(began), 0, 8*rtt+rtt*9/10)
+					time.Sleep(10 * time.Second)
+				}
+			})
+		})
+	}
+}
+
+// The calls wait while their keys are granted, but no work runs. The longer outage ends all sessions.
+func TestVirtualAWitnessOutageStartsNoCooldown(t *testing.T) {
+	for name, c := range map[string]struct {
+		outage time.Duration
+		opts   []distlock.LockOption
+	}{
+		"the grant expires":   {7 * time.Second, []distlock.LockOption{distlock.Detached(5 * time.Second), distlock.Cooldown(time.Hour)}},
+		"the session is lost": {30 * time.Second, []distlock.LockOption{distlock.Cooldown(time.Hour)}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withOutlasting(t, 3, distlocktest.NewWitness(), func(o outlasting) {
+				o.cutWitness(true)
+				time.AfterFunc(c.outage, func() { o.cutWitness(false) })
+				var calls sync.WaitGroup
+				for i := range 6 {
+					calls.Go(func() {
+						l, err := o.all[1].Cluster().Lock(o.Until(time.Minute), fmt.Sprint("k", i), c.opts...)
+						if err != nil {
+							o.Errorf("no other request explains a refusal: %v", err)
+							return
+						}
+						o.Unlock(l)
+					})
+					time.Sleep(time.Second)
+				}
+				calls.Wait()
+			})
+		})
+	}
+}
