@@ -117,11 +117,18 @@ func (c *call) reform() error {
 	if len(o.Gone) == 0 {
 		return fmt.Errorf("nothing to reform: %s reports no missing processes; follow the advice above, or retry after 30 seconds without a leader", cell(o.From))
 	}
-	line("Reform discards all held locks, except detached ones that the witness or a remaining process knows of.")
-	line(diagnose.PausesAfterReform)
-	line("It starts a new cluster without:")
-	for _, name := range o.Gone {
-		line("  " + name)
+	question, done := "Have they all been shut down permanently?", "Reformed. The new cluster will grant locks after its grace period."
+	if o.Gone[0] == diagnose.UnknownHolders {
+		question, done = "Has their work stopped?", "The cluster no longer waits for those locks."
+		line("Reform ends the wait for the detached locks and cooldowns that the cluster does not know. It keeps all other locks.")
+		line("It treats their holders, named " + diagnose.UnknownHolders + " here, as stopped.")
+	} else {
+		line("Reform discards all held locks, except detached ones that the witness or a remaining process knows of.")
+		line(diagnose.PausesAfterReform)
+		line("It starts a new cluster without:")
+		for _, name := range o.Gone {
+			line("  " + name)
+		}
 	}
 	line("If any of them is still running, two processes may hold the same lock.")
 	if !o.CanReform {
@@ -131,11 +138,11 @@ func (c *call) reform() error {
 	names := c.args
 	if len(names) == 0 {
 		names = o.Gone
-		if !c.confirmed("Have they all been shut down permanently?") {
+		if !c.confirmed(question) {
 			return errors.New("not confirmed; nothing was changed. In a script, pass the names as arguments or use --yes")
 		}
 	}
-	err = c.act(url.Values{"gone": names}, "Reformed. The new cluster will grant locks after its grace period.")
+	err = c.act(url.Values{"gone": names}, done)
 	if exitCode(err) == exitUnknown {
 		return fmt.Errorf("%w; check \"distlock top\" or the log on %s for the outcome", err, cell(o.From))
 	}

@@ -320,12 +320,8 @@ func (l *leadership) followClock(ctx context.Context) error {
 }
 
 // ConfirmGone handles wire.CallConfirmReform. It records an operator's confirmation that no process
-// is running at the unaccounted-for addresses, so that they stop prolonging the grace period. If
-// the cluster is waiting for detached locks that it doesn't know, it ends that wait instead.
-func (gr *Grace) ConfirmGone(ctx context.Context, term *leader.Term) error {
-	if hadWait, err := gr.witness.GiveUpLocks(ctx, term); hadWait {
-		return err
-	}
+// is running at the unaccounted-for addresses, so that they stop prolonging the grace period.
+func (gr *Grace) ConfirmGone(term *leader.Term) error {
 	roll := gr.rollCalls.Latest()
 	awaitsLease := len(roll.Failed()) > 0 && gr.witness.IsConfigured() && gr.witness.LastSeen().MayHideCluster()
 	switch {

@@ -88,10 +88,14 @@ func (dr *Driver) lastEndedCluster() wire.UUID {
 	return wire.NewUUID()
 }
 
-// confirmAtLeader tells a new cluster's leader that it may finish its grace period even though some
-// seed addresses haven't responded, and need not wait for detached locks that it doesn't know.
+// confirmAtLeader ends the leader's wait for detached locks that it doesn't know. If there is none,
+// it tells a new cluster's leader that it may finish its grace period even though some seed
+// addresses haven't responded.
 func (dr *Driver) confirmAtLeader(ctx context.Context, gone []string) error {
-	if dr.grace.Status().Grants && !dr.awaitsBound(ctx) {
+	if len(gone) == 0 && dr.GiveUpLocks(ctx) == nil {
+		return nil
+	}
+	if dr.grace.Status().Grants {
 		return errNothingToRepair
 	}
 	if err := dr.checkUnnamed(ctx, gone); err != nil {
@@ -101,14 +105,11 @@ func (dr *Driver) confirmAtLeader(ctx context.Context, gone []string) error {
 	return err
 }
 
-// awaitsBound reports whether the leader says that its callers wait for an earlier cluster's bound.
-func (dr *Driver) awaitsBound(ctx context.Context) bool {
-	reply, err := dr.host.AskLeader(ctx, wire.CallTerms, wire.TermsCall{}.Encode())
-	if err != nil {
-		return false
-	}
-	terms, err := wire.DecodeTerms(reply)
-	return err == nil && terms.Bound.Left() > 0
+// GiveUpLocks ends the leader's wait for an earlier cluster's detached locks that it doesn't know.
+// The operator guarantees that their holders have stopped. It fails if there is no such wait.
+func (dr *Driver) GiveUpLocks(ctx context.Context) error {
+	_, err := dr.host.AskLeader(ctx, wire.CallGiveUpLocks, nil)
+	return err
 }
 
 // reformLeaderless implements Reform for a cluster that has no leader.

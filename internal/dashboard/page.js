@@ -164,7 +164,8 @@ function findings() {
 // remedy offers the action that a finding recommends.
 function remedy({ id, key, fence }) {
   const k = view.waiting.find(k => k.key === key && k.holders[0]?.fence === fence);
-  return id === 'gone' ? offer(view.can_reform, button('action bad', 'Reform…', askReform))
+  const confirm = view.gone?.[0] === 'unknown-holders' ? ['missing-page', 'detached-wait'].includes(id) && askGiveUp : id === 'gone' && askReform;
+  return confirm ? offer(view.can_reform, button('action bad', 'Reform…', confirm))
     : k && fence && offer(view.can_operate, button('action bad', 'Force-unlock…', () => askForce(k, k.holders[0])));
 }
 
@@ -416,6 +417,11 @@ function askReform() {
       'Check each machine first. If the dashboard on any process says that locks are granted, fix the network instead.'),
     gone.map(value => el('label', {}, el('input', { type: 'checkbox', name: 'gone', value, required: '' }), `${value} is gone for good`)));
 }
+
+const askGiveUp = () => ask(`Reform ${view.group}`, { endpoint: 'reform' },
+  el('p', {}, 'The cluster will stop waiting for the detached locks and cooldowns that it does not know. It keeps all other locks.'),
+  el('p', {}, el('b', {}, 'If one of their holders is still working, two processes may hold the same lock.')),
+  el('label', {}, el('input', { type: 'checkbox', name: 'gone', value: view.gone[0], required: '' }), 'The work under those locks has stopped'));
 
 const askLogin = () => ask('Log in', { endpoint: 'login' },
   el('p', {}, 'Config.Operator has not authorized you. Your browser will prompt for a username and password. If the service has its own login, use that.'));

@@ -68,7 +68,9 @@ func (n *Node) handleCall(ctx context.Context, from wire.Hello, kind uint8, body
 	case wire.CallGrace:
 		return n.Grace.HandleGrace(ctx, term, body)
 	case wire.CallConfirmReform:
-		return nil, n.Grace.ConfirmGone(ctx, term)
+		return nil, n.Grace.ConfirmGone(term)
+	case wire.CallGiveUpLocks:
+		return nil, n.Witness.GiveUpLocks(ctx, term)
 	case wire.CallSplitBrain:
 		return n.Grace.HandleSplitBrain(ctx, term, body)
 	case wire.CallForeignPeer:

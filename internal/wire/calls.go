@@ -74,6 +74,9 @@ const (
 	CallRestate     uint8 = 65 // sends a RestateCall and returns a RestateReply
 	CallTerms       uint8 = 66 // sends a TermsCall and returns the cluster's Terms
 	CallRecord      uint8 = 67 // sends a RecordCall and returns a RecordReply
+	// CallGiveUpLocks ends the leader's wait for detached locks that it doesn't know, on an operator's
+	// word. It fails if there is no such wait.
+	CallGiveUpLocks uint8 = 68
 
 	MsgAttach      uint8 = 16 // attaches a session to this connection; see Link.Attach
 	MsgOps         uint8 = 17 // carries a batch of a session's operations to the leader

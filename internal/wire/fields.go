@@ -6,7 +6,7 @@ import "fmt"
 //
 //	 8  v1.0.0-rc.4 to v1.0.0-rc.7
 //	 9  v1.0.0-rc.8, which handles CallRestate, CallTerms and CallRecord
-//	10  stores long locks in pages, and adds fields to those three calls and to ExtendReply
+//	10  handles CallGiveUpLocks, and adds fields to those three calls and to ExtendReply
 const Revision = 10
 
 // PagesRevision is the first Revision that stores long locks in pages.

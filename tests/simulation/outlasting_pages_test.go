@@ -244,7 +244,8 @@ func TestVirtualAMissingPageBlocksTheNextClusterUntilReform(t *testing.T) {
 		o.WantFailure("TryLock", err, `"distlock.locks-1"`, context.DeadlineExceeded)
 		o.WantLogged(`the witness has lost the page \"distlock.locks-1\"`)
 
-		o.Succeeds(m.Cluster().Reform(o.Until(world.AMoment)))
+		shown := awaitOverview(m, time.Second, `missing-page: .*"distlock.locks-1"`)
+		o.Succeeds(m.Node().Dashboard.ConfirmGone(o.Until(world.AMoment), "anna", shown.Gone))
 		o.wantFree(m, "paged")
 		time.Sleep(time.Second)
 		o.crashAndRestart(m)

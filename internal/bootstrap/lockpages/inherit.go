@@ -284,6 +284,16 @@ func (k *Keeper) AwaitRestore(ctx context.Context) (w Wait) {
 	return w
 }
 
+// Missing returns an error that names the missing pages which the cluster is waiting for, or nil.
+func (k *Keeper) Missing() error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(k.start.missing) == 0 {
+		return nil
+	}
+	return missingError(k.start.missing)
+}
+
 // ShortLocksEnd returns when the earlier cluster's short locks will have expired. It is zero until
 // the term's first heartbeat is stored.
 func (k *Keeper) ShortLocksEnd() time.Time {

@@ -79,13 +79,15 @@ func (w *Witness) Bound(term *leader.Term) (wire.Bound, error) {
 	return wire.Bound{}, errors.New("the leader has not read the witness record yet")
 }
 
-// GiveUpLocks ends term's wait for locks that it doesn't know, and reports whether there was one.
-func (w *Witness) GiveUpLocks(ctx context.Context, term *leader.Term) (hadWait bool, _ error) {
+// GiveUpLocks handles wire.CallGiveUpLocks.
+func (w *Witness) GiveUpLocks(ctx context.Context, term *leader.Term) error {
 	if !w.isUsedBy(term) || !w.KeeperOf(term).GiveUp() {
-		return false, nil
+		return errors.New("the cluster is not waiting for unknown locks")
 	}
 	w.cfg.Logger.Warn("Reform has ended the wait for the previous cluster's unknown detached locks and cooldowns; their keys are free")
-	return true, w.awaitHeartbeat(ctx, term, w.heartbeats.urgent)
+	// The wait is over even if this fails, and the next heartbeat records that.
+	_ = w.awaitHeartbeat(ctx, term, w.heartbeats.urgent)
+	return nil
 }
 
 // HasOldMember reports whether a live process runs a release that stores no pages.

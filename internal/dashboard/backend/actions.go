@@ -116,6 +116,9 @@ func (b *Backend) runInBackground(ctx context.Context, what string, act func() e
 // reformFor calls Reform and logs the result, since the operator's request may already have timed
 // out.
 func (b *Backend) reformFor(operator string, gone []string) error {
+	if slices.Equal(gone, []string{diagnose.UnknownHolders}) {
+		return b.giveUpLocksFor(operator)
+	}
 	if err := b.Reform(b.ctx, gone); err != nil {
 		b.cfg.Logger.Warn("reform failed: fix the error, then retry if the cluster still grants no locks",
 			"operator", operator, "missing", strings.Join(gone, ", "), "error", err)

@@ -18,6 +18,16 @@ func (b *Backend) RecordRefusedLock(d time.Duration) {
 	b.refusedLock.Store(&refusedLock{duration: d, at: time.Now()})
 }
 
+// giveUpLocksFor ends the wait for unknown locks. Unlike Reform, it can never end the cluster.
+func (b *Backend) giveUpLocksFor(operator string) error {
+	if err := b.bootstrap.Driver.GiveUpLocks(b.ctx); err != nil {
+		return reformError{err}
+	}
+	b.cfg.Logger.Warn("an operator has confirmed that the holders of the previous cluster's unknown locks have stopped", "operator", operator)
+	b.served.invalidate() // the cached overview still offers the action
+	return nil
+}
+
 // addLongLocks adds what keeps term's cluster from granting long detached locks and cooldowns.
 func (b *Backend) addLongLocks(v *diagnose.Facts, term *leader.Term) {
 	w := b.bootstrap.Witness
@@ -32,6 +42,9 @@ func (b *Backend) addLongLocks(v *diagnose.Facts, term *leader.Term) {
 	}
 	if r := w.KeeperOf(term).LastRefusal(); time.Since(r.At) < diagnose.RefusalsFor {
 		v.NoRoom = r.Reason
+	}
+	if err := w.KeeperOf(term).Missing(); err != nil {
+		v.MissingPage = err.Error()
 	}
 	v.PagesRefusal = w.PagesRefusal()
 }

@@ -49,6 +49,8 @@ type Facts struct {
 	RefusedLock time.Duration `json:"RefusedLock,omitempty"`
 	// NoRoom is why the witness recently had no room for a long lock, or "".
 	NoRoom string `json:"NoRoom,omitempty"`
+	// MissingPage describes the page whose loss keeps a new cluster from granting locks, or is "".
+	MissingPage string `json:"MissingPage,omitempty"`
 	// PagesRefusal is why the leader may not use the witness's pages, or "".
 	PagesRefusal string `json:"PagesRefusal,omitempty"`
 	// WitnessOutage is the last witness outage that kept the cluster from granting locks.

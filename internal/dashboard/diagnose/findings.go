@@ -200,7 +200,7 @@ func (v *Facts) startLevel(since time.Time) Level {
 }
 
 func (v *Facts) gracePeriod() {
-	if !v.Grace {
+	if !v.Grace || v.MissingPage != "" {
 		return
 	}
 	kind := "New cluster: "

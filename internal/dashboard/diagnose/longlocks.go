@@ -10,6 +10,25 @@ import (
 // RefusalsFor is how long a finding stays after the last refused lock.
 const RefusalsFor = 10 * time.Minute
 
+// UnknownHolders is the only name in Overview.Gone if the cluster is waiting for detached locks that
+// it doesn't know. An operator confirms with it that the work under those locks has stopped.
+const UnknownHolders = "unknown-holders"
+
+// offerToGiveUp lets an operator end the wait for unknown locks. Missing processes come first.
+func (v *Facts) offerToGiveUp() {
+	if len(v.Gone) == 0 {
+		v.Gone = []string{UnknownHolders}
+	}
+}
+
+func (v *Facts) missingPage() {
+	if v.MissingPage == "" {
+		return
+	}
+	v.alarm(noLocks, Finding{ID: "missing-page", Text: "The new cluster can't tell which keys are held.", Help: sentence(v.MissingPage)})
+	v.offerToGiveUp()
+}
+
 func (v *Facts) refusedLock() {
 	if v.RefusedLock == 0 {
 		return
@@ -57,4 +76,7 @@ func (v *Facts) detachedWait() {
 		Help: "No call waits for longer than its own duration, and other locks aren't affected. " +
 			"Once the work under the previous cluster's locks has stopped, Reform ends this wait.",
 	})
+	if v.Proven && !v.Grace {
+		v.offerToGiveUp()
+	}
 }

@@ -31,7 +31,7 @@ type Overview struct {
 	Verdict    Verdict   `json:"verdict"`
 	Findings   []Finding `json:"findings"` // the worst first
 	// Gone names the missing processes that an operator must confirm as stopped in order to reform the
-	// cluster.
+	// cluster, or else UnknownHolders.
 	Gone    []string `json:"gone,omitempty"`
 	Leader  Leader   `json:"leader,omitzero"` // absent without a leader
 	Voters  Voters   `json:"voters"`
