@@ -188,6 +188,17 @@ func (t *Term) Begin() error {
 	return nil
 }
 
+// InheritedFence returns an upper bound on the tokens that earlier terms issued, and that this
+// process has applied.
+func (t *Term) InheritedFence() uint64 {
+	select {
+	case <-t.ready:
+		return t.inherited
+	default:
+		return t.View().Counters().LastFence
+	}
+}
+
 // inherit takes over the highest fencing token and the sessions from earlier terms.
 func (t *Term) inherit(sessions []raftfsm.SessionInfo, now time.Time) {
 	t.mu.Lock()

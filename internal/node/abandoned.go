@@ -121,13 +121,15 @@ func (n *Node) reportLoss(lost jobs.Loss, reason string) {
 func (n *Node) passOn(l legacy) {
 	for {
 		var next wire.UUID
+		var r report // for next
 		reply, err := peers.RetryRead(n.ctx, n.Peers, func() (wire.RestateReply, error) {
-			if next = n.Identity.ClusterID(); next.IsZero() || next == l.cluster {
+			switch current := n.Identity.ClusterID(); {
+			case current.IsZero() || current == l.cluster:
 				return wire.RestateReply{}, errors.New("there is no new cluster yet")
+			case current != next:
+				next, r = current, report{l.locks, l.date, l.isFinal && !slices.Contains(l.predecessors, current)}
 			}
-			isFinal := l.isFinal && !slices.Contains(l.predecessors, next)
-			// Even an empty report shows whether it is in time.
-			return n.restate(n.ctx, wire.Remaining(l.locks, time.Since(l.date)), isFinal, base.TaskTimeout)
+			return n.restate(n.ctx, &r, base.TaskTimeout) // even an empty report shows whether it is in time
 		})
 		if err != nil {
 			return

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
@@ -42,25 +43,39 @@ func (n *Node) hasOldLeader() bool {
 // Cluster returns the ID of the cluster that this process belongs to.
 func (n *Node) Cluster() wire.UUID { return n.Identity.ClusterID() }
 
-// Restate makes one attempt to report an earlier cluster's locks to the leader.
-func (n *Node) Restate(ctx context.Context, locks []wire.Restored, timeout time.Duration) error {
-	_, err := n.restate(ctx, locks, false, timeout)
-	return err
+// Restate implements session.Successor.
+func (n *Node) Restate(ctx context.Context, locks []wire.Restored, timeout time.Duration) (rest []wire.Restored, _ error) {
+	r := report{locks: locks, date: time.Now()}
+	_, err := n.restate(ctx, &r, timeout)
+	return r.locks, err
 }
 
-// restate reports locks in parts, and returns the leader's last reply. The timeout applies to each
-// part. The first one is small, because it usually finds that the leader has no use for the others.
-func (n *Node) restate(ctx context.Context, locks []wire.Restored, isFinal bool, timeout time.Duration) (wire.RestateReply, error) {
-	call := wire.RestateCall{Report: rand.Uint64(), IsFinal: isFinal}
-	for count, date := min(len(locks), wire.MaxRestored), time.Now(); ; count = n.nextPart(locks) {
-		call.Locks, locks = wire.Remaining(locks[:count], time.Since(date)), locks[count:]
-		call.HasMore = len(locks) > 0
-		reply, err := n.restatePart(ctx, call, timeout)
-		if err != nil || !call.HasMore || !reply.IsInTime && !isFinal {
+// A report is what a survivor has yet to tell one cluster.
+type report struct {
+	locks   []wire.Restored
+	date    time.Time // the locks' times count from here
+	isFinal bool      // see wire.RestateCall
+}
+
+// restate sends r in parts, and returns the leader's last reply. The first part is small, because
+// it usually finds that the leader has no use for the others. Those get more time than the timeout.
+//
+// Invariant: a part that has succeeded is removed from r. The grace period waits for a report, and
+// would never end if one that takes longer than its connection lasts started over each time.
+func (n *Node) restate(ctx context.Context, r *report, timeout time.Duration) (wire.RestateReply, error) {
+	call := wire.RestateCall{Report: rand.Uint64(), IsFinal: r.isFinal}
+	for count, limit := min(len(r.locks), wire.MaxRestored), timeout; ; count, limit = n.nextPart(r.locks), timeout+base.TaskTimeout {
+		call.Locks, call.HasMore = wire.Remaining(r.locks[:count], time.Since(r.date)), count < len(r.locks)
+		reply, err := n.restatePart(ctx, call, limit)
+		if err != nil {
 			return reply, err
 		}
-		if reply.IsListed && !isFinal {
-			locks = slices.DeleteFunc(slices.Clone(locks), isLong)
+		r.locks = r.locks[count:]
+		if !call.HasMore || !reply.IsInTime && !r.isFinal {
+			return reply, nil
+		}
+		if reply.IsListed && !r.isFinal {
+			r.locks = slices.DeleteFunc(slices.Clone(r.locks), isLong)
 		}
 	}
 }

@@ -25,8 +25,8 @@ type Successor interface {
 	// Cluster returns the ID of the cluster that this process belongs to.
 	Cluster() wire.UUID
 	// Restate makes one attempt to report locks to the leader. The timeout applies to each of its
-	// calls, because there may be hundreds.
-	Restate(ctx context.Context, locks []wire.Restored, timeout time.Duration) error
+	// calls, because there may be hundreds. After an error, rest has the locks that remain, in order.
+	Restate(ctx context.Context, locks []wire.Restored, timeout time.Duration) (rest []wire.Restored, _ error)
 	// IsGranting reports whether the grace period is known to be over.
 	IsGranting() bool
 	// AwaitGrants blocks until the grace period is over, and reports whether it had to wait.
@@ -77,6 +77,7 @@ type claims struct {
 	byFence  map[uint64]*claim // may include claims that have run out
 	lastSize int               // the size of byFence after it was last pruned
 	restated wire.UUID         // the last cluster to which they were restated
+	resumeAt uint64            // the lowest token that it has yet to hear of, or math.MaxUint64
 }
 
 // addClaimLocked remembers the pending request g, which the leader has granted, if its lock
@@ -195,33 +196,40 @@ func (c *claim) restated(fence uint64, now time.Duration) (wire.Restored, bool) 
 	return l, c.expires+c.cooldown > now
 }
 
-// restate reports the claims to the leader, once for each cluster.
-func (m *Manager) restate(timeout time.Duration) error {
+// restate reports the claims to the leader, once for each cluster. After a failure, the next call
+// goes on where this one has stopped.
+func (m *Manager) restate(timeout time.Duration) (err error) {
 	if m.cfg.Successor == nil {
 		return nil
 	}
 	cluster := m.cfg.Successor.Cluster()
-	if locks := m.toRestate(cluster); len(locks) > 0 {
-		if err := m.cfg.Successor.Restate(m.ctx, locks, timeout); err != nil {
-			return err
-		}
+	rest := m.toRestate(cluster)
+	if len(rest) > 0 {
+		rest, err = m.cfg.Successor.Restate(m.ctx, rest, timeout)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.claims.restated = cluster
-	return nil
+	m.claims.restated, m.claims.resumeAt = cluster, math.MaxUint64
+	if err != nil && len(rest) > 0 {
+		m.claims.resumeAt = rest[0].Fence
+	}
+	return err
 }
 
-// toRestate returns the locks that the Manager has yet to restate to cluster.
+// toRestate returns the locks that the Manager has yet to restate to cluster, by ascending token.
 func (m *Manager) toRestate(cluster wire.UUID) (locks []wire.Restored) {
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	var first uint64
 	if m.claims.restated == cluster {
+		first = m.claims.resumeAt
+	}
+	if first == math.MaxUint64 {
 		return nil
 	}
 	for _, fence := range slices.Sorted(maps.Keys(m.claims.byFence)) {
-		if l, blocks := m.claims.byFence[fence].restated(fence, now); blocks {
+		if l, blocks := m.claims.byFence[fence].restated(fence, now); blocks && fence >= first {
 			l.Holder = m.cfg.Name
 			locks = append(locks, l)
 		}

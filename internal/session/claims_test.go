@@ -21,9 +21,9 @@ func (restater) Cluster() wire.UUID { return wire.NewUUID() }
 
 func (restater) Terms(context.Context, wire.TermsCall) (wire.Terms, error) { return wire.Terms{}, nil }
 
-func (r restater) Restate(context.Context, []wire.Restored, time.Duration) error {
+func (r restater) Restate(context.Context, []wire.Restored, time.Duration) ([]wire.Restored, error) {
 	r.restate()
-	return nil
+	return nil, nil
 }
 
 // Restating can fail, for example because the cluster has just ended. Only an attached session ends

@@ -46,6 +46,7 @@ func TestLongNoAcknowledgedExpiryIsLost(t *testing.T) {
 		store := newPagedStore()
 		o := startOutlasting(w, 3, store)
 		ledger := &expiries{World: w, rng: w.RandFor(0, 0), until: map[string]time.Time{}}
+		o.fill(o.all[0])
 		store.setFault(ledger.disturb)
 		for round := range 2 {
 			ctx, stop := context.WithCancel(w.T.Context())
@@ -144,8 +145,8 @@ func (x *expiries) check(m *world.Member) {
 	for _, l := range all {
 		ends[l.Key] = time.Now().Add(l.Holders[0].ExpiresIn)
 	}
-	if len(ends) <= moreThanNamed {
-		x.Errorf("only %d locks are held, which may need no page", len(ends))
+	if len(x.until) == 0 {
+		x.Errorf("no caller has acquired a lock")
 	}
 	for key, until := range x.until {
 		if ends[key].Before(until) {

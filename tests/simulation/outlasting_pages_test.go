@@ -242,7 +242,7 @@ func TestVirtualAMissingPageBlocksTheNextClusterUntilReform(t *testing.T) {
 			o.Fatalf("a reserved key was granted, although its page is missing")
 		}
 		o.WantFailure("TryLock", err, `"distlock.locks-1"`, context.DeadlineExceeded)
-		o.WantLogged(`the witness has lost the page \"distlock.locks-1\"`)
+		o.WantLogged(`the witness has lost the page "distlock.locks-1"`)
 
 		shown := awaitOverview(m, time.Second, `missing-page: .*"distlock.locks-1"`)
 		o.Succeeds(m.Node().Dashboard.ConfirmGone(o.Until(world.AMoment), "anna", shown.Gone))
@@ -274,16 +274,14 @@ func TestVirtualARunningClusterWritesLostPagesAgain(t *testing.T) {
 }
 
 func TestVirtualOnlySurvivorsKnowTheLocksOfADeletedRecord(t *testing.T) {
-	withPages(t, 1, func(o outlasting, store *pagedStore) {
-		m, holder := o.all[0], o.newClient()
-		o.lockMany(m, severalPages, time.Hour)
-		kept := []*distlock.Lock{o.lock(holder, "order/kept", distlock.Detached(time.Hour))}
-		m.Crash()
+	withPages(t, 3, func(o outlasting, store *pagedStore) {
+		locks := o.lockMany(o.all[0], severalPages, time.Hour)
 		store.Delete(fixture.DefaultGroup)
-		m.Start()
-		o.wantExactly(m, kept)
-		o.crashAndRestart(m, holder)
-		o.wantExactly(m, kept)
+		o.crashAndRestart(o.all[:2]...)
+		o.wantExactly(o.all[0], locks)
+		time.Sleep(time.Second)
+		o.crashAndRestart(o.all...)
+		o.wantExactly(o.all[0], locks)
 	})
 }
 
@@ -341,6 +339,8 @@ func TestVirtualANewLeaderStoresLocksBeforeItHasReadAllPages(t *testing.T) {
 		o.wantExactly(m, locks)
 		o.wantBusy(m, "new")
 		o.Succeeds(m.Cluster().Release(o.Until(time.Second), l.Handle()))
+		store.setFault(func(int, bool) error { return nil })
+		time.Sleep(world.AMoment) // lets the slow calls return
 	})
 }
 

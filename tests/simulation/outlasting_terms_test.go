@@ -3,6 +3,7 @@ package simulation_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -19,11 +20,12 @@ import (
 func TestVirtualAClusterWithoutStorageRefusesLongLocks(t *testing.T) {
 	const ttl = fixture.DefaultSessionTTL
 	world.Run(t, 1, func(w *world.World) {
-		w.Add(3, world.DefaultSessionTTL)
+		w.Add(3, world.DefaultSessionTTL, world.RefusesLongLocks)
 		w.StartVoters(3)
 		o := outlasting{World: w}
 		client := w.NewMember() // its own settings would accept any duration
 		client.Config.NoVote, client.Config.Expect, client.Config.SessionTTL = true, 1, time.Minute
+		client.Config.Peers = w.Peers
 		client.Start()
 		o.awaitGrants(client)
 		c := client.Cluster()
@@ -71,7 +73,8 @@ func TestVirtualAClusterWithoutStorageRefusesLongLocks(t *testing.T) {
 func TestVirtualALoneProcessAcceptsLongLocks(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
 		m := w.NewMember()
-		m.Config.Expect, m.Config.Peers = 1, nil
+		m.Config.Expect = 1
+		world.RefusesLongLocks(m)
 		m.Start()
 		outlasting{World: w}.lock(m, "k", distlock.Detached(time.Hour))
 	})
@@ -80,10 +83,10 @@ func TestVirtualALoneProcessAcceptsLongLocks(t *testing.T) {
 // The client has been refused before, and keeps its session throughout.
 func TestVirtualLongLocksWorkOnceAWitnessIsAdded(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
-		w.Add(3, world.DefaultSessionTTL)
+		w.Add(3, world.DefaultSessionTTL, world.RefusesLongLocks)
 		w.StartVoters(3)
 		voters, client, store := w.LeaderFirst(), w.NewMember(), distlocktest.NewWitness()
-		client.Config.NoVote = true
+		client.Config.NoVote, client.Config.Peers = true, w.Peers
 		lock := func() error {
 			_, err := client.Cluster().Lock(w.Until(world.AMoment), "k", distlock.Detached(time.Hour))
 			return err
@@ -123,7 +126,7 @@ func TestVirtualADetachedLockTakesTwoCommitsAndNoCall(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			world.Run(t, 1, func(w *world.World) {
 				store := distlocktest.NewWitness()
-				w.Add(3, world.DefaultSessionTTL, func(m *world.Member) { c.setUp(m, store) })
+				w.Add(3, world.DefaultSessionTTL, world.RefusesLongLocks, func(m *world.Member) { c.setUp(m, store) })
 				w.StartVoters(3)
 				o := outlasting{World: w}
 				o.awaitGrants(w.Members...)
@@ -132,14 +135,18 @@ func TestVirtualADetachedLockTakesTwoCommitsAndNoCall(t *testing.T) {
 					o.Unlock(o.lock(m, "k", distlock.Detached(c.expiry)))
 				}
 				w.Net.SetDelays(rtt/2, 0)
+				var times []time.Duration
 				for range 20 {
 					began := time.Now()
 					l := o.lock(m, "k", distlock.Detached(c.expiry))
 					w.Succeeds(l.Extend(w.Until(time.Second), c.expiry))
 					o.Unlock(l)
-					w.WantBetween("four commits", time.Since(began), 0, 8*rtt+rtt*9/10)
+					times = append(times, time.Since(began))
 					time.Sleep(10 * time.Second)
 				}
+				// Raft's heartbeats delay some commits, but a further call would delay all rounds.
+				slices.Sort(times)
+				w.WantBetween("the median of four commits", times[len(times)/2], 8*rtt, 9*rtt-time.Millisecond)
 			})
 		})
 	}

@@ -45,7 +45,7 @@ func startOutlasting(w *world.World, n int, store distlock.Witness) outlasting {
 	w.Net.SetDelays(time.Millisecond, 0)
 	o := outlasting{World: w, store: store}
 	if store == nil {
-		w.Add(n, world.DefaultSessionTTL, world.Restarts, world.AcceptsLongLocks)
+		w.Add(n, world.DefaultSessionTTL, world.Restarts)
 	}
 	for len(w.Members) < n {
 		o.newProcess()
@@ -481,7 +481,7 @@ func TestVirtualAReadWaitsForALockThatMayBeRestored(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			world.Run(t, 3, func(w *world.World) {
-				w.Add(3, world.AcceptsLongLocks)
+				w.Add(3)
 				w.StartVoters(3)
 				order := w.LeaderFirst()
 				survivor := order[2].Cluster()

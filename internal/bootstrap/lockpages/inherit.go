@@ -29,7 +29,7 @@ type start struct {
 	missing    []string // the names of the missing pages, until an operator gives up their locks
 	isOpen     bool     // the record may describe this cluster
 
-	lastInherited uint64 // the highest token when the book was opened
+	lastInherited uint64 // no lock with a higher token is in an earlier term's pages
 
 	shortEnd time.Time  // when the earlier cluster's short locks have expired
 	bound    wire.Bound // as of foundAt
@@ -227,10 +227,10 @@ func (k *Keeper) open(d witness.Detached, loaded []loadedPage) {
 	k.book = newBook(d.Pages)
 	k.touched.take() // starts collecting changes, which must precede the view
 	view, now := k.term.View(), time.Now()
-	k.start.lastInherited = view.Counters().LastFence
+	k.start.lastInherited = k.term.InheritedFence()
 	for l := range view.AllOutlasting {
 		if e := k.considerLocked(view, l); e != nil {
-			e.isInherited = true
+			e.isInherited = l.Fence <= k.start.lastInherited
 			if !k.start.found.IsWhole {
 				k.owed[l.Fence] = e
 			}

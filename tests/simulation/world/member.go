@@ -53,9 +53,9 @@ func Restarts(m *Member) { m.Proof = m.host().Proof() }
 // OnDisk is an option for [World.Add] that gives m a fresh DataDir.
 func OnDisk(m *Member) { m.Config.DataDir = m.World.T.TempDir() }
 
-// AcceptsLongLocks is an option for [World.Add] that makes a cluster without a witness or a DataDir
-// accept detached locks and cooldowns of any duration, as it does on loopback.
-func AcceptsLongLocks(m *Member) { m.Hooks.AcceptsLongLocks = true }
+// RefusesLongLocks is an option for [World.Add] that makes a cluster without a witness or a DataDir
+// refuse long detached locks and cooldowns. Members otherwise accept them, as they do on loopback.
+func RefusesLongLocks(m *Member) { m.Hooks.AcceptsLongLocks = false }
 
 // DefaultSessionTTL is an option for [World.Add] that restores the library's default SessionTTL.
 // Members otherwise use 2 s, to keep runs short.
