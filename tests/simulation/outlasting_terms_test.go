@@ -10,8 +10,10 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -181,4 +183,37 @@ func TestVirtualAWitnessOutageStartsNoCooldown(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The record is as v1.0.0-rc.8 leaves it when it has more long locks than it can name.
+func TestVirtualOnlyLongCallsWaitOutAnOldRecordsBoundUntilReform(t *testing.T) {
+	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+		m, ctx := o.all[0], o.T.Context()
+		m.Crash()
+		r := o.ReadRecord(o.store)
+		r.Detached = witness.Detached{Cluster: r.Detached.Cluster, Until: r.Detached.Until, Unnamed: wire.Bound{Long: time.Hour.Milliseconds()}}
+		data, err := r.Encode()
+		o.Succeeds(err)
+		_, version, err := o.store.Load(ctx, fixture.DefaultGroup)
+		o.Succeeds(err)
+		_, _, err = o.store.Swap(ctx, fixture.DefaultGroup, version, data)
+		o.Succeeds(err)
+
+		for range 2 { // the second cluster inherits the bound from the first
+			m.Start()
+			o.awaitGrants(m)
+			o.Unlock(o.lock(m, "short", distlock.Detached(shortExpiry)))
+			if _, err := m.Cluster().Lock(o.Until(time.Minute), "k", distlock.Detached(time.Hour)); err == nil {
+				o.Fatalf("a reserved key was granted: the previous cluster may have left it locked")
+			}
+			o.wantFinding(m, "detached-wait", diagnose.Info)
+			m.Crash()
+		}
+		m.Start()
+		o.awaitGrants(m)
+		o.Succeeds(m.Cluster().Reform(o.Until(world.AMoment)))
+		_, err = m.Cluster().Lock(o.Until(world.AMoment), "k", distlock.Detached(time.Hour))
+		o.Succeeds(err)
+		o.WantFailure("a second Reform", m.Cluster().Reform(o.Until(world.AMoment)), "nothing to fix")
+	})
 }
