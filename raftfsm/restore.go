@@ -96,6 +96,10 @@ func (m *machine) restoreOne(l wire.Restored) {
 		if earlier.Lasts() >= l.Lasts() {
 			return
 		}
+		if !m.mayDisplace(same) {
+			m.prolong(same, l.Lasts()-earlier.Cooldown)
+			return
+		}
 		l.Holder, l.Since = cmp.Or(l.Holder, earlier.Holder), cmp.Or(l.Since, earlier.Since)
 		if same.mode == wire.Shared && l.Mode == wire.Exclusive { // it has been downgraded
 			l.Mode = wire.Shared
@@ -105,6 +109,19 @@ func (m *machine) restoreOne(l wire.Restored) {
 	if l, fits := m.makeRoom(l); fits {
 		m.install(l)
 	}
+}
+
+// mayDisplace reports whether a report may remove r. After the grace period, it must not remove
+// what this cluster has promised to a caller.
+func (m *machine) mayDisplace(r *request) bool {
+	return r.isStandIn() && (m.gracePeriod || !r.isCounted())
+}
+
+// prolong makes the detached grant r expire in left ms.
+func (m *machine) prolong(r *request, left int64) {
+	t := r.extras.timer
+	t.expiresAt, t.armed = m.elapsed+min(left, wire.MaxTime), m.index
+	m.reportArmed(m.replaceTimer(r, t))
 }
 
 // removeStandIn removes r without starting a cooldown.
@@ -132,8 +149,7 @@ func (m *machine) makeRoom(l wire.Restored) (_ wire.Restored, fits bool) {
 	// so it stays as a shared lock. Otherwise it has ended.
 	rivals := m.rivalsOf(l)
 	for _, rival := range rivals {
-		mayGo := rival.isStandIn() && (m.gracePeriod || !rival.isCounted())
-		if mayGo && rival.id() < l.Fence {
+		if m.mayDisplace(rival) && rival.id() < l.Fence {
 			continue
 		}
 		if rival.mode == wire.Exclusive {
@@ -224,8 +240,14 @@ func (m *machine) newStandIn(l wire.Restored) *request {
 	return r
 }
 
-// adoptsStandIns reports whether an adopter can get a usable token for a stand-in.
-func (m *machine) adoptsStandIns() bool {
+// isAdoptable reports whether an adopter can get a usable token for the stand-in r. It can't if a
+// force-unlock has yet to revoke r, because that only looks for the old token.
+func (m *machine) isAdoptable(r *request) bool {
+	for _, key := range r.keys() {
+		if f, isForced := m.revoking.Get(fenceRange{key: key}); isForced && f.from <= r.fence && r.fence <= f.to {
+			return false
+		}
+	}
 	return m.format >= StandInVersion && m.granting() && m.fence+1 < fenceEnd
 }
 
