@@ -32,6 +32,7 @@ func FuzzEntry(f *testing.F) {
 	f.Add(Entry{Version: Version, Term: 1, Commands: []Command{ // servers that fullState has bound
 		Bind{Server: id("p1"), Name: "web-2"}, Unbind{Server: id("p1"), Term: 1}, Bind{Server: id("p1"), Name: "web-2"}, Unbind{Server: id("p2"), Term: 1},
 	}}.Encode())
+	f.Add(Entry{Version: Version, Term: 1, Commands: everyStandIn()}.Encode())
 	f.Add(Entry{Version: Version + 1}.Encode())
 	f.Add([]byte{0x94, 1, 1, 1, 0xdd, 0x00, 0xff, 0xff, 0xff})
 	// This entry announces almost MaxCommands commands, and all of them are invalid.
@@ -113,6 +114,9 @@ func everyOps(t testing.TB) []Entry {
 func FuzzSnapshot(f *testing.F) {
 	f.Add(snapshotOf(f, New().View()))
 	f.Add(snapshotOf(f, fullState(f).View()))
+	withStandIns := fullState(f)
+	submitIn(Version, withStandIns, everyStandIn()...)
+	f.Add(snapshotOf(f, withStandIns.View()))
 	f.Add([]byte(snapshotMagic))
 	f.Add([]byte(snapshotMagic + "\x00\x40\x00\x00")) // announces a block of 4 MiB that is missing
 	f.Add([]byte(snapshotMagic + "\xff\xff\xff\xff"))

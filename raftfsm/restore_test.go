@@ -2,26 +2,44 @@ package raftfsm
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
-	"math"
+	"maps"
 	"math/rand/v2"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/raft"
+	"pgregory.net/rapid"
 )
 
 // inGracePeriod returns a new cluster with one session, and a function that applies commands to it.
-func inGracePeriod() (*FSM, func(...Command) *Result) {
+func inGracePeriod() (*FSM, func(...Command) *Result) { return inGracePeriodOf(Version, 1) }
+
+// inGracePeriodOf is like inGracePeriod, with the given log format and number of sessions.
+func inGracePeriodOf(format uint64, sessions int) (*FSM, func(...Command) *Result) {
 	f := New()
-	apply := func(commands ...Command) *Result { return submit(f, f.View().Index()+1, commands...) }
-	commands := openMachineEntry(1).Commands
+	apply := func(commands ...Command) *Result { return submitIn(format, f, commands...) }
+	commands := openMachineEntry(sessions).Commands
+	commands[1] = ConfirmFounder{Cluster: id("C"), Server: id("s"), Clock: 1000} // above the reports' tokens
 	commands[0] = InitCluster{Cluster: id("C"), Expect: 1, Voters: 1, TTL: 10_000, GracePeriod: true}
 	apply(commands...)
 	return f, apply
+}
+
+// submitIn applies the next entry, in the given log format.
+func submitIn(format uint64, f *FSM, commands ...Command) *Result {
+	l := logOf(f.m.index + 1)
+	l.Data = Entry{Version: format, Term: 1, Wall: int64(l.Index) * 1000, Commands: commands}.Encode()
+	return f.Apply(l).(*Result)
+}
+
+func adoptOp(seq, fence uint64) wire.Op {
+	return wire.Op{Kind: wire.OpAdopt, Seq: seq, Options: &wire.RequestOptions{Handle: oldHandle(fence)}}
 }
 
 func oldHandle(fence uint64) wire.Handle {
@@ -37,8 +55,9 @@ func report(keys string, mode wire.Mode, fence uint64, left int64) wire.Restored
 	return l
 }
 
+// allOutlasting returns f's outlasting locks, longest first.
 func allOutlasting(f *FSM) []Outlasting {
-	return f.View().Outlasting(math.MaxInt, func(string) bool { return false })
+	return slices.SortedStableFunc(f.View().AllOutlasting, func(a, b Outlasting) int { return cmp.Compare(b.Lasts(), a.Lasts()) })
 }
 
 func TestConflictingReportsResolveTheSameInAnyOrder(t *testing.T) {
@@ -64,6 +83,7 @@ func TestConflictingReportsResolveTheSameInAnyOrder(t *testing.T) {
 			var got []wire.Restored
 			for _, l := range allOutlasting(f) {
 				l.Limit = min(l.Limit, 1) // the second holder's is raised
+				l.Since = 0               // the reports have none, so it is the entry's time
 				got = append(got, l.Restored)
 			}
 			if !reflect.DeepEqual(got, c.want) {
@@ -118,54 +138,130 @@ func TestPreviewLeavesTheStateAlone(t *testing.T) {
 	}
 }
 
+// An outlastingCopy follows the outlasting locks as a leader does: it only reads those again that a
+// Result lists.
+type outlastingCopy map[uint64]Outlasting
+
+// check updates c, and compares it with the requests in the state.
+func (c outlastingCopy) check(t rapid.TB, res *Result, after *View) {
+	t.Helper()
+	for _, id := range res.Outlasting {
+		delete(c, id)
+		if l, exists := after.Outlasting(id); exists {
+			c[id] = l
+		}
+	}
+	var want, copied []Outlasting
+	concrete(after.s.requests).Ascend(func(r *request) bool {
+		if r.state == cooling || r.state == granted && (r.isDetached() || r.extras != nil && r.extras.cooldown > 0) {
+			want = append(want, after.s.outlastingOf(r))
+		}
+		return true
+	})
+	slices.SortFunc(want, func(a, b Outlasting) int { return cmp.Compare(a.Fence, b.Fence) })
+	if got := slices.Collect(after.AllOutlasting); !reflect.DeepEqual(got, want) {
+		t.Fatalf("entry %d: AllOutlasting yields %+v, want %+v", res.Index, got, want)
+	}
+	for _, id := range slices.Sorted(maps.Keys(c)) {
+		copied = append(copied, c[id])
+	}
+	isCurrent := func(old, l Outlasting) bool {
+		if l.Armed != 0 && l.Left <= old.Left { // PassTime lists no locks
+			old.Left = l.Left
+		}
+		return reflect.DeepEqual(old, l)
+	}
+	if !slices.EqualFunc(copied, want, isCurrent) {
+		t.Fatalf("entry %d lists %v, which leads to %+v, want %+v", res.Index, res.Outlasting, copied, want)
+	}
+}
+
 // Whatever is reported, in any order and among other requests, the state stays valid, since the
-// snapshot's loader rejects two holders of a key. The index also stays equal to a rebuilt one.
+// snapshot's loader rejects two holders of a key. A replica that starts from a snapshot also
+// continues in the same way.
 func TestRandomRestoresLeaveAValidState(t *testing.T) {
-	for seed := range uint64(150) {
-		rng := rand.New(rand.NewPCG(seed, 0))
-		f, apply := inGracePeriod()
-		for seq := uint64(1); seq <= 60; seq++ {
-			apply(randomRestoreStep(rng, seq)...)
-			if seq == 30 {
-				apply(EndGracePeriod{Term: 1})
-			}
-			saved := snapshotOf(t, f.View())
-			loaded, err := restoreOf(saved)
-			if err != nil {
-				t.Fatalf("seed %d, step %d: %v", seed, seq, err)
-			}
-			got, want := fmt.Sprint(f.m.outlasting.Len(), allOutlasting(f)), fmt.Sprint(loaded.m.outlasting.Len(), allOutlasting(loaded))
-			if got != want {
-				t.Fatalf("seed %d, step %d: the index has %s, want %s", seed, seq, got, want)
-			}
-			if c := f.View().Counters(); c.Releases+c.Expirations > c.Grants {
-				t.Fatalf("seed %d, step %d: more grants have ended than were made: %+v", seed, seq, c)
-			}
+	for seed := range uint64(200) {
+		if !t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { restoreAtRandom(t, seed) }) {
+			return
 		}
 	}
 }
 
-func randomRestoreStep(rng *rand.Rand, seq uint64) []Command {
+func restoreAtRandom(t *testing.T, seed uint64) {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	graceEnds, formatRises := 1+rng.Uint64N(40), rng.Uint64N(2)*rng.Uint64N(80)
+	f, _ := inGracePeriodOf(RestoreVersion, 2)
+	loaded, outlasting := mustRestore(t, snapshotOf(t, f.View())), outlastingCopy{}
+	for seq := uint64(1); seq <= 80; seq++ {
+		format, commands := uint64(RestoreVersion), randomRestoreStep(rng, seq, f.View())
+		if seq > formatRises {
+			format = StandInVersion
+		}
+		if seq == graceEnds {
+			commands = append(commands, EndGracePeriod{Term: 1})
+		}
+		res := submitIn(format, f, commands...)
+		if again := submitIn(format, loaded, commands...); res.Err != nil || showResult(again) != showResult(res) {
+			t.Fatalf("step %d: got %v and\n%safter a snapshot, want\n%s", seq, res.Err, showResult(again), showResult(res))
+		}
+		checkServed(t, f.m)
+		outlasting.check(t, res, f.View())
+		saved := snapshotOf(t, f.View())
+		loaded = mustRestore(t, saved)
+		if got, want := fmt.Sprint(f.m.tally, f.m.holders, allOutlasting(f)), fmt.Sprint(loaded.m.tally, loaded.m.holders, allOutlasting(loaded)); got != want {
+			t.Fatalf("step %d: the totals and the index are %s, want %s", seq, got, want)
+		}
+		if got, want := indexesOf(f), indexesOf(loaded); got != want {
+			t.Fatalf("step %d: the indexes are\n%s\nwant\n%s", seq, got, want)
+		}
+		if c := f.View().Counters(); c.Releases+c.Expirations > c.Grants {
+			t.Fatalf("step %d: more grants have ended than were made: %+v", seq, c)
+		}
+	}
+	checkEmpty(t, f, f.View().Index()+1, 1)
+}
+
+var semaphoreLimit = regexp.MustCompile(`limit:[1-9]\d*`)
+
+// indexesOf is derivedState without the semaphores' limits. If a key's requests have different
+// ones, its lock has any of them, which only marks it as a semaphore.
+func indexesOf(f *FSM) string { return semaphoreLimit.ReplaceAllString(derivedState(f), "semaphore") }
+
+func randomRestoreStep(rng *rand.Rand, seq uint64, v *View) []Command {
 	l := report([]string{"a", "b", "c", "ab", "bc"}[rng.IntN(5)], wire.Mode(rng.IntN(3)), 1+rng.Uint64N(12), 1+rng.Int64N(9))
 	l.Cooldown = rng.Int64N(2)
-	h, earlier := oldHandle(l.Fence), 1+rng.Uint64N(seq)
-	ops := func(all ...wire.Op) Command { return Ops{Session: 1, Ops: all} }
+	h, earlier, session := oldHandle(l.Fence), seq-rng.Uint64N(min(seq, 8)), 1+rng.Uint64N(4)/3
+	ops := func(all ...wire.Op) Command { return Ops{Session: session, Ops: all} }
 	request := requestOp(seq, wire.RequestOptions{Keys: slices.Clone(l.Keys), Mode: l.Mode, Limit: l.Limit, Weight: l.Weight, Cooldown: l.Cooldown})
-	switch rng.IntN(12) {
+	switch timers := v.Timers(); rng.IntN(18) {
 	case 0:
 		return []Command{ops(wire.Op{Kind: wire.OpForce, Seq: seq, Key: l.Keys[0]})}
-	case 1, 2:
-		kind := []wire.OpKind{wire.OpRelease, wire.OpAdopt, wire.OpReturn}[rng.IntN(3)]
+	case 1, 2, 3, 4:
+		kind := []wire.OpKind{wire.OpRelease, wire.OpAdopt, wire.OpAdopt, wire.OpReturn}[rng.IntN(4)]
 		return []Command{ops(wire.Op{Kind: kind, Seq: seq, Options: &wire.RequestOptions{Handle: h}})}
-	case 3, 4:
+	case 5, 6:
 		request.Try = rng.IntN(2) == 0
 		return []Command{ops(request)}
-	case 5:
-		return []Command{ops(request, wire.Op{Kind: wire.OpSetTimeLimit, Seq: earlier, Options: &wire.RequestOptions{Time: l.Left, Revision: seq}})}
-	case 6:
-		return []Command{ops(request, wire.Op{Kind: wire.OpExpire, Seq: earlier})}
 	case 7:
+		return []Command{ops(request, wire.Op{Kind: wire.OpSetTimeLimit, Seq: earlier, Options: &wire.RequestOptions{Time: l.Left, Revision: seq}})}
+	case 8:
+		kind := []wire.OpKind{wire.OpExpire, wire.OpConfirm, wire.OpDowngrade}[rng.IntN(3)]
+		return []Command{ops(request, wire.Op{Kind: kind, Seq: earlier})}
+	case 9:
 		return []Command{Extend{Handle: h, Time: 5}, ops(finish(seq), finish(earlier))}
+	case 10:
+		if len(timers) > 0 {
+			due := timers[rng.IntN(len(timers))]
+			due.Left = 0
+			return []Command{UpdateTimers{Term: 1, Timers: []Timer{due}}, PassTime{Term: 1, Elapsed: 1}}
+		}
+	case 11:
+		if seq > 60 {
+			return []Command{Close{Session: session}}
+		}
+		l.Check = wire.NoHandle
+	case 12, 13:
+		l.Holder, l.Since = "web-1", 1234
 	}
-	return []Command{Restore{Locks: []wire.Restored{l}}, ops(finish(seq))}
+	return []Command{Restore{Locks: []wire.Restored{l}}, Merge{Locks: []wire.Restored{l}}, ops(finish(seq))}
 }
