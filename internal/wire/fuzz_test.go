@@ -137,10 +137,14 @@ func FuzzCalls(f *testing.F) {
 	f.Add(Selection{Key: "a", Prefix: true}.Encode())
 	f.Add(Query{Kind: QueryGrant, Key: "a", Fence: 2}.Encode())
 	f.Add(EncodeDeliveries([]Delivery{{Events: []Event{{Type: "granted", Index: 3, Key: "k", Member: "web-1", Fence: 7, Time: time.UnixMicro(1)}, {Type: EventMissed}}}}))
+	f.Add(RestateCall{Locks: []Restored{describedLock()}, Report: 1, HasMore: true}.Encode())
+	f.Add(Terms{Bound: Bound{1, 2, 3}, Retention: Refused}.Encode())
+	f.Add(RecordCall{Change: LockAcquired, Fence: 3, Lasts: time.Hour}.Encode())
+	f.Add(RecordReply{Covered: time.Second, NoRoom: "why"}.Encode())
 	f.Add([]byte{0xdd, 0x00, 0x7f, 0xff, 0xff})                              // a huge array
 	f.Add(append([]byte{0xdc, 1, 0}, bytes.Repeat([]byte{0xdc, 1}, 300)...)) // arrays in arrays
 	f.Fuzz(func(t *testing.T, body []byte) {
-		const decoders = 7
+		const decoders = 8
 		// Measure all decoders together, because measuring takes longer than decoding.
 		alloctest.CheckBoundedWith(t, decoders*len(body), decoders*alloctest.Constant, func() {
 			_, _ = DecodeLeaderCall(body)
@@ -150,6 +154,7 @@ func FuzzCalls(f *testing.F) {
 			_, _ = DecodeDeliveries(body)
 			_, _ = DecodeRoster(body)
 			_, _ = DecodeStartRaftCall(body)
+			_, _ = DecodeRestateCall(body)
 		})
 		alloctest.CheckRoundTrip(t, body, DecodeLeaderCall, LeaderCall.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeLeaderReply, EncodeLeaderReply)
@@ -159,6 +164,12 @@ func FuzzCalls(f *testing.F) {
 		alloctest.CheckRoundTrip(t, body, DecodeSelection, Selection.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeExtendCall, ExtendCall.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeExtendReply, ExtendReply.Encode)
+		alloctest.CheckRoundTrip(t, body, DecodeRestateCall, RestateCall.Encode)
+		alloctest.CheckRoundTrip(t, body, DecodeRestateReply, RestateReply.Encode)
+		alloctest.CheckRoundTrip(t, body, DecodeTermsCall, TermsCall.Encode)
+		alloctest.CheckRoundTrip(t, body, DecodeTerms, Terms.Encode)
+		alloctest.CheckRoundTrip(t, body, DecodeRecordCall, RecordCall.Encode)
+		alloctest.CheckRoundTrip(t, body, DecodeRecordReply, RecordReply.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeDeliveries, EncodeDeliveries)
 		alloctest.CheckRoundTrip(t, body, DecodeSubscribeCall, SubscribeCall.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeRosterCall, RosterCall.Encode)
