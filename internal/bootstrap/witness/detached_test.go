@@ -1,8 +1,8 @@
 package witness
 
 import (
-	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,79 +10,128 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-func namedLock(key string, left, cooldown time.Duration) NamedLock {
-	return NamedLock{Restored: wire.Restored{Keys: []string{key}, Fence: 7, Check: wire.UUID{7}, Left: left.Milliseconds(), Cooldown: cooldown.Milliseconds()}}
+var until = time.Unix(1767323000, 0)
+
+func storedLock(key string, left, cooldown time.Duration) wire.Restored {
+	return wire.Restored{Keys: []string{key}, Fence: 7, Check: wire.UUID{7}, Left: left.Milliseconds(), Cooldown: cooldown.Milliseconds()}
 }
 
-func TestLocksThatDoNotFitRaiseTheBound(t *testing.T) {
-	var d Detached
-	if d.Add(namedLock(strings.Repeat("k", wire.MaxKey), 3*time.Hour, 0)); d.Unnamed != (wire.Bound{}) {
-		t.Errorf("the first lock has raised the bound to %v", d.Unnamed)
+// withPages returns a record that has every field of Detached.
+func withPages() Record {
+	r, l := example(), storedLock("\xff", time.Hour, time.Second)
+	l.Holder, l.Since = "web-1", 1234
+	r.Detached = Detached{
+		Cluster: wire.UUID{1}, Until: until, Named: []wire.Restored{l},
+		Unnamed: wire.Bound{Short: 1000, Long: 900_000}, Earlier: wire.Bound{Long: 200_000, Age: 20_000},
+		Short: time.Second, Pages: 3, Stamp: Stamp{Series: wire.UUID{2}, Uptime: time.Hour}, Date: until.Add(-20 * time.Second),
+		Unlisted: wire.Bound{Short: 60_000}, IsWhole: true,
 	}
-	if d.Add(namedLock(strings.Repeat("j", wire.MaxKey), time.Hour, time.Hour)) {
-		t.Error("two of the longest keys were named")
-	}
-	for i := 0; d.Add(namedLock(fmt.Sprint(i), time.Second, 0)); i++ {
-		continue
-	}
-	if want := (wire.Bound{Short: 60_000, Long: 7_200_000}); d.Unnamed != want || len(d.Named) < 2 || len(d.stored().Named) > MaxNamed {
-		t.Errorf("got the bound %v and %d named locks, want %v and more than one", d.Unnamed, len(d.Named), want)
-	}
-}
-
-func TestInheritDeductsTheTimeForWhichNothingHasRun(t *testing.T) {
-	until := time.Unix(1767323000, 0)
-	d := Detached{
-		Until: until, Named: []NamedLock{namedLock("k", 2*time.Minute, time.Minute)},
-		Unnamed: wire.Bound{Short: 60_000}, Earlier: wire.Bound{Long: 200_000, Age: 20_000},
-	}
-	cooling := namedLock("k", 30*time.Second, 0)
-	cooling.Check = wire.NoHandle
-	for after, want := range map[time.Duration]struct {
-		locks []NamedLock
-		bound wire.Bound
-	}{
-		-time.Hour:                     {d.Named, wire.Bound{Short: 60_000, Long: 180_000}},
-		maxClockSkew:                   {d.Named, wire.Bound{Short: 60_000, Long: 180_000}},
-		maxClockSkew + time.Minute:     {[]NamedLock{namedLock("k", time.Minute, time.Minute)}, wire.Bound{Long: 200_000, Age: 80_000}},
-		maxClockSkew + 150*time.Second: {[]NamedLock{cooling}, wire.Bound{Long: 200_000, Age: 170_000}},
-		maxClockSkew + 3*time.Minute:   {nil, wire.Bound{}},
-	} {
-		got := d.Inherit(until.Add(after))
-		if !reflect.DeepEqual(WithoutMargins(got.Named), WithoutMargins(want.locks)) || got.Earlier != want.bound {
-			t.Errorf("Inherit after %s = %+v, want %v", after, got, want)
-		}
-	}
-}
-
-func TestTheMarginForClockSkewIsOnlyAddedOnce(t *testing.T) {
-	const duration, idle = 5 * time.Minute, 10 * time.Second
-	began := time.Unix(1767323000, 0)
-	d := Detached{Until: began, Named: []NamedLock{namedLock("k", duration, 0)}, Unnamed: wire.Bound{Long: duration.Milliseconds()}}
-	for now := began.Add(idle); now.Sub(began) <= duration+maxClockSkew; now = now.Add(idle) {
-		d = d.Inherit(now)
-		d.Until = now
-		if want := now.Sub(began) < duration+maxClockSkew; len(d.Named) > 0 != want || d.Earlier.Left() > 0 != want {
-			t.Fatalf("after %s: got %+v, want the lock and the bound to remain: %t", now.Sub(began), d, want)
-		}
-	}
+	return r
 }
 
 func TestDetachedLocksSurviveEncoding(t *testing.T) {
-	r := example()
-	r.Detached = Detached{
-		Cluster: wire.UUID{1}, Until: time.Unix(1767323000, 0), Named: []NamedLock{namedLock("\xff", time.Hour, time.Second)},
-		Unnamed: wire.Bound{Short: 1, Long: 2}, Earlier: wire.Bound{Short: 3, Age: 1}, EarlierMargin: time.Minute,
+	r := withPages()
+	want := r.Detached
+	if got := roundTrip(t, r).Detached; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
-	r.Detached.Named[0].Margin = time.Second
-	data, err := r.Encode()
-	if err != nil {
-		t.Fatal(err)
+	// An earlier date would free the locks early.
+	r.Detached.Until, r.Detached.Date = want.Until.Add(1-time.Second), want.Date.Add(1-time.Millisecond)
+	if got := roundTrip(t, r).Detached; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want the dates rounded up to %+v", got, want)
 	}
-	if got, err := Decode(data); err != nil || !reflect.DeepEqual(got.Detached, r.Detached) {
-		t.Errorf("Decode(%s) = %+v, %v, want %+v", data, got.Detached, err, r.Detached)
+}
+
+// decodeDetached decodes a record whose description of the locks has the given further fields.
+func decodeDetached(fields string) (Detached, error) {
+	r, err := Decode([]byte(`{"detached":{"cluster":"01000000000000000000000000000000","until":1767323000,` + fields + `},` + format1[1:]))
+	return r.Detached, err
+}
+
+func TestHostileDescriptionsOfLocks(t *testing.T) {
+	for _, fields := range []string{`"named":"AAAA"`, `"named":"kQ=="`, `"named":"?"`, `"series":"x"`, `"cluster":""`, `"pages":"1"`} {
+		if got, err := decodeDetached(fields); err == nil {
+			t.Errorf("%s: got %+v, want an error", fields, got)
+		}
 	}
-	if _, err := Decode([]byte(strings.Replace(string(data), `"named":"`, `"named":"AAAA`, 1))); err == nil {
-		t.Error("a record with an invalid list of locks was accepted")
+	for fields, want := range map[string]Detached{
+		`"short":-1,"pages":-1,"uptime":-1,"date":-1`:    {},
+		`"short":9223372036854775807,"pages":1000000000`: {Short: wire.ShortLimit, Pages: MaxPages},
+		`"uptime":9223372036854775807`:                   {Stamp: Stamp{Uptime: 100 * 365 * 24 * time.Hour}},
+	} {
+		want.Cluster, want.Until = wire.UUID{1}, until
+		if got, err := decodeDetached(fields); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v, %v, want %+v", fields, got, err, want)
+		}
+	}
+}
+
+func TestWhatAReaderInherits(t *testing.T) {
+	ofRC8, err := decodeDetached(`"margins":[30000],"unnamed":{"short":60000,"long":90000},"earlierMargin":5000`)
+	if err != nil || ofRC8.IsWhole || !ofRC8.MayHidePages() {
+		t.Fatalf("got %+v, %v, want a description that isn't whole, and may hide pages", ofRC8, err)
+	}
+	current := withPages().Detached
+	if onlyShort := (Detached{Unnamed: wire.Bound{Short: 60_000}}); current.MayHidePages() || onlyShort.MayHidePages() {
+		t.Error("MayHidePages() = true with a series or without a long bound, want false")
+	}
+	const minute = time.Minute
+	for name, c := range map[string]struct {
+		d            Detached
+		now          time.Time
+		idle, uptime time.Duration
+		bound        wire.Bound
+	}{
+		"an unknown date":        {current, time.Time{}, 0, time.Hour, wire.Bound{Short: 60_000, Long: 180_000}},
+		"a clock that is behind": {current, until.Add(-time.Hour), 0, time.Hour, wire.Bound{Short: 60_000, Long: 180_000}},
+		"within the lease":       {current, until, 0, time.Hour + 20*time.Second, wire.Bound{Short: 60_000, Long: 180_000}},
+		"a minute later":         {current, until.Add(minute), minute, time.Hour + 80*time.Second, wire.Bound{Long: 200_000, Age: 80_000}},
+		"pages need no bound":    {current, until.Add(3 * minute), 3 * minute, time.Hour + 200*time.Second, wire.Bound{}},
+		"rc.8 gets a margin":     {ofRC8, until.Add(minute), 0, 0, wire.Bound{Short: 60_000, Long: 90_000}},
+		"after that margin":      {ofRC8, until.Add(2 * minute), minute, 0, wire.Bound{Short: 60_000, Long: 90_000, Age: 60_000}},
+	} {
+		if idle, uptime, bound := c.d.Idle(c.now), c.d.UptimeAt(c.now), c.d.BoundAt(c.now); idle != c.idle || uptime != c.uptime || bound != c.bound {
+			t.Errorf("%s: got %v idle, %v up and %+v, want %v, %v and %+v", name, idle, uptime, bound, c.idle, c.uptime, c.bound)
+		}
+	}
+}
+
+func TestACopyThatIsNoLongerUpdatedListsNoLocks(t *testing.T) {
+	current, ofRC8 := withPages(), example()
+	d := current.Detached
+	ofRC8.Detached = Detached{Cluster: d.Cluster, Until: until, Named: d.Named, Unnamed: d.Unnamed}
+	for name, c := range map[string]struct {
+		was  Record
+		want Detached
+	}{
+		"with pages":          {current, Detached{Cluster: d.Cluster, Until: until, Unnamed: d.Unlisted, Earlier: d.Earlier, Short: d.Short}},
+		"rc.8's stays intact": {ofRC8, ofRC8.Detached},
+	} {
+		seen := ObservedRecord{}.Observe(Result{Record: c.was, Version: "1", At: until})
+		if !reflect.DeepEqual(seen.Detached, c.was.Detached) {
+			t.Errorf("%s: observed %+v, want %+v", name, seen.Detached, c.was.Detached)
+		}
+		deleted := seen.Observe(Result{At: until})
+		for how, got := range map[string]Detached{
+			"deleted":       deleted.Detached,
+			"still deleted": deleted.Observe(Result{At: until}).Detached,
+			"a notice":      seen.Observe(Result{Record: Record{MissedAt: until}, Version: "2", At: until}).Detached,
+			"released":      Cluster{ID: d.Cluster}.Released(c.was, Settings{}).Detached,
+		} {
+			if !reflect.DeepEqual(got, c.want) {
+				t.Errorf("%s, %s: got %+v, want %+v", name, how, got, c.want)
+			}
+		}
+	}
+}
+
+// The record names no more locks than v1.0.0-rc.8 reads, and the most jobs still fit beside them.
+func TestAFullRecordKeepsItsLocks(t *testing.T) {
+	r, l := withPages(), storedLock("k", wire.MaxTime*time.Millisecond, wire.MaxTime*time.Millisecond)
+	r.Detached.Named = slices.Repeat([]wire.Restored{l}, MaxNamed/SizeOf(l))
+	r.Jobs = []byte(`"` + strings.Repeat("j", 10<<10) + `"`)
+	if got := roundTrip(t, r); len(got.Detached.Named) != len(r.Detached.Named) || got.UnsavedJobs || len(got.Servers) != 1 {
+		t.Errorf("got %d locks, %d bytes of jobs and %d servers, want %d, %d and 1",
+			len(got.Detached.Named), len(got.Jobs), len(got.Servers), len(r.Detached.Named), len(r.Jobs))
 	}
 }

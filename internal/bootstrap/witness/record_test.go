@@ -137,6 +137,8 @@ func TestTheLargestRecordIsReadable(t *testing.T) {
 func FuzzRecord(f *testing.F) {
 	f.Add([]byte(format1))
 	f.Add([]byte(withMarks))
+	paged, _ := withPages().Encode()
+	f.Add(paged)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r, err := Decode(data)
 		if err != nil {
