@@ -142,6 +142,31 @@ func TestFirstGrantWithAWitness(t *testing.T) {
 	}
 }
 
+func TestTheEarlierDetachedLocksHoldUpTheFirstGrant(t *testing.T) {
+	until := func(end time.Duration) GraceDecision {
+		return GraceDecision{State: AwaitingExpiry, End: start.Add(end)}
+	}
+	for name, c := range map[string]struct {
+		after, shortLocksEnd time.Duration
+		isRestoring, isClean bool
+		want                 GraceDecision
+	}{
+		"short locks prolong the wait":      {after: 10 * sec, shortLocksEnd: 30 * sec, want: until(30 * sec)},
+		"even after a clean shutdown":       {shortLocksEnd: 5 * sec, isClean: true, want: until(5 * sec)},
+		"but never shorten it":              {after: 6 * sec, shortLocksEnd: 5 * sec, want: until(10 * sec)},
+		"it ends with them":                 {after: 30 * sec, shortLocksEnd: 30 * sec, want: GraceDecision{State: Granting}},
+		"unless a report is unfinished":     {after: 30 * sec, isRestoring: true, want: GraceDecision{State: AwaitingReports}},
+		"which doesn't hide the wait's end": {isRestoring: true, want: until(10 * sec)},
+	} {
+		l := newLeader()
+		l.Now, l.ShortLocksEnd, l.IsRestoring = start.Add(c.after), start.Add(c.shortLocksEnd), c.isRestoring
+		l.CleanStart, l.NoSeeds = c.isClean, c.isClean
+		if _, got := (GraceState{PassedSince: start}).Next(l); got != c.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
 func TestOnlyAnotherClusterIsAnObstacleToResuming(t *testing.T) {
 	l := GraceInputs{Now: start, TermBegan: start, Roll: Roll{Voters: 3, Entries: []Entry{{State: Off}, {State: Off}}}}
 	for isNew, want := range map[bool]RollCallBlocker{true: UnaccountedAddresses, false: NoBlocker} {
