@@ -8,5 +8,5 @@
 //
 // Only the data in testdata is recorded in advance. It preserves exactly what each release wrote,
 // even when dependencies change, and lets TestStoredData check every release without building one.
-// testdata/records contains one witness record of each kind.
+// testdata/records contains one witness record of each kind, and a page of locks.
 package compat

@@ -3,6 +3,7 @@ package compat
 import (
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -24,6 +25,9 @@ func storedRecords() map[string]string {
 	return records
 }
 
+// storedPage returns the only page of the record "running-with-pages". Never change that file.
+func storedPage() string { return strings.TrimSpace(read(recordsDir, "pages", "page.json")) }
+
 func TestRecordsKeepTheirFormat(t *testing.T) {
 	isSet := map[string]bool{}
 	for kind, text := range storedRecords() {
@@ -35,6 +39,8 @@ func TestRecordsKeepTheirFormat(t *testing.T) {
 			t.Errorf("%s was\n%s\nand is\n%s", kind, text, today)
 		}
 		noteFields(isSet, r)
+		noteFields(isSet, r.Detached)
+		noteFields(isSet, r.Detached.Stamp)
 		for _, s := range r.Servers {
 			noteFields(isSet, s)
 			noteFields(isSet, s.Proof)
@@ -47,6 +53,27 @@ func TestRecordsKeepTheirFormat(t *testing.T) {
 	for field, set := range isSet {
 		if !set {
 			t.Errorf("no record in %s has %s", recordsDir, field)
+		}
+	}
+}
+
+func TestPagesKeepTheirFormat(t *testing.T) {
+	page, err := witnessrecord.DecodePage([]byte(storedPage()))
+	if err != nil {
+		t.Fatalf("decoding the page: got error %v, want nil", err)
+	}
+	if got := string(page.Encode()); got != storedPage() {
+		t.Errorf("got the page\n%s\nwant\n%s", got, storedPage())
+	}
+	isSet := map[string]bool{}
+	noteFields(isSet, page)
+	noteFields(isSet, page.Stamp)
+	for _, l := range slices.Concat(page.Timed, page.Held) {
+		noteFields(isSet, l)
+	}
+	for field, set := range isSet {
+		if !set {
+			t.Errorf("the stored page lacks %s", field)
 		}
 	}
 }

@@ -87,10 +87,16 @@ func (w *witness) record() (r record) {
 // put stores the first record, and returns it.
 func (w *witness) put(text string) record {
 	w.t.Helper()
-	if _, swapped, err := w.store.Swap(w.t.Context(), "distlock", "", []byte(text)); !swapped {
-		w.t.Fatalf("the witness does not store the record: %v", err)
-	}
+	w.putAs("distlock", text)
 	return w.record()
+}
+
+// putAs stores the first version of the record or page with the given name.
+func (w *witness) putAs(name, text string) {
+	w.t.Helper()
+	if _, swapped, err := w.store.Swap(w.t.Context(), name, "", []byte(text)); !swapped {
+		w.t.Fatalf("the witness does not store %s: %v", name, err)
+	}
 }
 
 // replace overwrites the record, even if a leader is writing heartbeats.

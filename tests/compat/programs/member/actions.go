@@ -40,6 +40,15 @@ func (m *member) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (m *member) do(ctx context.Context, action string, q url.Values) (any, error) {
+	if q.Has("timeout") {
+		timeout, err := time.ParseDuration(q.Get("timeout"))
+		if err != nil {
+			return nil, err
+		}
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
 	handle := distlock.Handle(q.Get("handle"))
 	switch action {
 	case "lock", "trylock":
@@ -82,6 +91,8 @@ func (m *member) do(ctx context.Context, action string, q url.Values) (any, erro
 		return m.cluster.Locks(ctx, q.Get("prefix"))
 	case "status":
 		return m.cluster.Status(), nil
+	case "reform":
+		return nil, m.cluster.Reform(ctx)
 	case "waitready":
 		return m.call("WaitReady", ctx)
 	case "hold":
@@ -130,7 +141,7 @@ func parseOptions(q url.Values) (options []distlock.LockOption, err error) {
 		number, numberErr := strconv.Atoi(text)
 		duration, durationErr := time.ParseDuration(text)
 		switch name {
-		case "key":
+		case "key", "timeout":
 		case "shared":
 			options = append(options, distlock.Shared())
 		case "value":
