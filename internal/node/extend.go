@@ -17,7 +17,7 @@ import (
 // needs no session and is retried until ctx is done. Retrying is safe, because a duplicate only
 // restarts the same timer. Extend returns the lock's cooldown.
 func (n *Node) Extend(ctx context.Context, h wire.Handle, d time.Duration) (cooldown time.Duration, _ error) {
-	call := wire.ExtendCall{Handle: h, Time: (d + time.Millisecond - 1).Milliseconds(), MayRefuse: true}
+	call := wire.ExtendCall{Handle: h, Time: (d + time.Millisecond - 1).Milliseconds()}
 	answer, err := peers.RetryRead(ctx, n.Peers, func() (wire.ExtendReply, error) {
 		reply, err := n.askShort(ctx, wire.CallExtend, call.Encode())
 		if err != nil {
@@ -69,7 +69,7 @@ func (n *Node) handleExtend(ctx context.Context, term *leader.Term, body []byte)
 // refusesExtension returns the lock that call names, and reports whether the cluster must refuse to
 // extend it. Only the leader can tell, because the caller may not know the lock's cooldown.
 func (n *Node) refusesExtension(term *leader.Term, call wire.ExtendCall) (_ wire.Restored, isRefused bool) {
-	if !call.MayRefuse || n.retention(term) != wire.Refused {
+	if n.retention(term) != wire.Refused {
 		return wire.Restored{}, false
 	}
 	l, exists := term.View().Outlasting(call.Handle.Fence)

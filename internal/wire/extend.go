@@ -5,8 +5,6 @@ package wire
 type ExtendCall struct {
 	Handle Handle
 	Time   int64 // milliseconds from now until the grant expires
-	// MayRefuse means that the caller understands ExtendReply.IsRefused.
-	MayRefuse bool
 }
 
 // Encode returns the body of a CallExtend.
@@ -14,7 +12,6 @@ func (c ExtendCall) Encode() []byte {
 	w := NewWriter()
 	c.Handle.Encode(w)
 	w.Int(c.Time)
-	w.Bool(c.MayRefuse)
 	return w.Bytes()
 }
 
@@ -22,7 +19,6 @@ func (c ExtendCall) Encode() []byte {
 func DecodeExtendCall(body []byte) (ExtendCall, error) {
 	r := NewReader(body)
 	c := ExtendCall{Handle: DecodeHandle(r), Time: r.Int()}
-	c.MayRefuse = r.More() && r.Bool()
 	if c.Time <= 0 || c.Time > MaxTime {
 		r.Fail("a time limit of %d ms", c.Time)
 	}

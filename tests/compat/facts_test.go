@@ -3,6 +3,7 @@ package compat
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"testing"
 )
@@ -13,6 +14,10 @@ type facts map[string]bool
 
 func (f facts) add(format string, args ...any) { f[fmt.Sprintf(format, args...)] = true }
 
+// removed matches what is gone on purpose: the part of a restored lock's time that allowed for clock
+// skew. Without it, v1.0.0-rc.8 adds a margin of its own, and keeps the lock up to a minute longer.
+var removed = regexp.MustCompile(`^JSON of answer\.(detached\.)?(margins\[\]|earlierMargin) `)
+
 // keptBy fails for each fact of the release that today lacks. known is a fact that every such
 // release has. Its absence shows that the test does not find the facts.
 func (f facts) keptBy(t *testing.T, today facts, known string) {
@@ -22,7 +27,7 @@ func (f facts) keptBy(t *testing.T, today facts, known string) {
 		t.Fatalf("the test does not find %q in the release, only %q", known, all)
 	}
 	for _, fact := range all {
-		if !today[fact] {
+		if !today[fact] && !removed.MatchString(fact) {
 			t.Errorf("the working tree has lost: %s", fact)
 		}
 	}

@@ -3,6 +3,7 @@ package compat
 import (
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -28,6 +29,9 @@ func storedRecords() map[string]string {
 // storedPage returns the only page of the record "running-with-pages". Never change that file.
 func storedPage() string { return strings.TrimSpace(read(recordsDir, "pages", "page.json")) }
 
+// margins matches the fields of a stored record that are dropped on purpose (see removed).
+var margins = regexp.MustCompile(`,"margins":\[[\d,]*]|,"earlierMargin":\d+`)
+
 func TestRecordsKeepTheirFormat(t *testing.T) {
 	isSet := map[string]bool{}
 	for kind, text := range storedRecords() {
@@ -35,7 +39,7 @@ func TestRecordsKeepTheirFormat(t *testing.T) {
 		if err != nil {
 			t.Fatalf("decoding %s: got error %v, want nil", kind, err)
 		}
-		if today := string(must(r.Encode())); today != text {
+		if today := string(must(r.Encode())); today != margins.ReplaceAllString(text, "") {
 			t.Errorf("%s was\n%s\nand is\n%s", kind, text, today)
 		}
 		noteFields(isSet, r)

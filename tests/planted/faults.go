@@ -27,7 +27,8 @@ var faults = []fault{
 	{"near-deadline-excuses-a-stall", "internal/session/detached.go", "took <= d.limit/5", "(took <= d.limit/5 || PLANTED)"},
 
 	// Detached locks in the next cluster
-	{"restored-lock-outranks-a-live-cluster", "raftfsm/restore.go", "return !r.isStandIn() ||", "return PLANTED || !r.isStandIn() ||"},
+	{"restored-lock-outranks-a-live-cluster", "internal/bootstrap/splitbrain.go", "return v.Counters().Grants > 0",
+		"return PLANTED && v.Counters().Holders > 0 || v.Counters().Grants > 0"},
 	{"empty-cluster-outranks-restored-locks", "internal/bootstrap/splitbrain.go", "|| mayLoseRestored", "|| !PLANTED && mayLoseRestored"},
 	{"read-misses-a-restored-lock", "inspect.go", "if err != nil || !isFree(v) {", "if PLANTED || err != nil || !isFree(v) {"},
 	{"extension-is-no-grant", "raftfsm/timers.go", "if !r.isCounted() {", "if !PLANTED && !r.isCounted() {"},
@@ -242,7 +243,7 @@ var finders = map[string]string{
 	"long-lock-needs-no-record":         "TestVirtualALockOutlastsItsCluster/the_only_process_is_partitioned/detached",
 	"renewal-is-not-listed-in-full":     "TestVirtualTheWitnessCoversEveryExpiry/a_renewal_without_a_write",
 	"bound-is-ignored":                  "TestVirtualOnlyLongCallsWaitOutAnOldRecordsBoundUntilReform",
-	"late-report-undoes-an-unlock":      "TestVirtualAnUnlockDuringTheOutageIsFinal/0s",
+	"late-report-undoes-an-unlock":      "TestVirtualAnUnlockDuringTheOutageIsFinal/no_witness/0s",
 
 	"hung-job-stays-green":        "TestVirtualJobsUnderFaults/faulty",
 	"takeover-resets-the-backoff": "TestVirtualJobsUnderFaults/faulty",

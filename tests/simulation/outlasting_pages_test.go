@@ -36,6 +36,7 @@ type pagedStore struct {
 	hidesClock    bool // like a user's own witness, it doesn't report its time
 	fault         atomic.Pointer[func(page int, isSwap bool) error]
 	loads, writes atomic.Int64
+	isRecordSlow  atomic.Bool // a call for the record itself takes ten times as long
 }
 
 func newPagedStore() *pagedStore { return &pagedStore{Table: world.NewTable()} }
@@ -54,10 +55,14 @@ func (s *pagedStore) allow(pages int) {
 
 // reach returns the context with which a call arrives at the table, or its fault.
 func (s *pagedStore) reach(ctx context.Context, name string, isSwap bool) (_ context.Context, fault error) {
-	if !world.SleepWithin(ctx, witnessCall) {
+	_, number, isPage := strings.Cut(name, ".locks-")
+	delay := witnessCall
+	if !isPage && s.isRecordSlow.Load() {
+		delay *= 10
+	}
+	if !world.SleepWithin(ctx, delay) {
 		return ctx, ctx.Err()
 	}
-	_, number, isPage := strings.Cut(name, ".locks-")
 	page, _ := strconv.Atoi(number)
 	if isPage && isSwap {
 		s.writes.Add(1)
@@ -445,5 +450,21 @@ func TestVirtualARestoredLockKeepsItsNature(t *testing.T) {
 		o.Unlock(adopted)
 		o.crashAndRestart(o.all...)
 		o.wantFree(m, old.Key())
+	})
+}
+
+// The cluster adopts a longer SessionTTL once its last process with the shorter one has left.
+func TestVirtualAStoredCooldownGrowsWithTheSessionTTL(t *testing.T) {
+	const ttl = 25 * time.Second
+	withPages(t, 1, func(o outlasting, _ *pagedStore) {
+		old, next := o.all[0], o.newProcess()
+		next.Config.SessionTTL = ttl
+		next.Start()
+		o.lock(next, "k", distlock.Cooldown(longExpiry))
+		o.LeaveInTurn(old)
+		time.Sleep(time.Minute)
+		end := time.Now().Add(ttl + longExpiry)
+		o.crashAndRestart(next)
+		o.wantLockedUntil(end, next, "k")
 	})
 }

@@ -255,23 +255,31 @@ func TestVirtualAStandInAnswersToTheOldHandle(t *testing.T) {
 // The record and the other survivors still report the lock, in any order.
 func TestVirtualAnUnlockDuringTheOutageIsFinal(t *testing.T) {
 	for _, after := range []time.Duration{0, time.Second, 1100 * time.Millisecond, 3 * time.Second} {
-		t.Run(after.String(), func(t *testing.T) {
-			withOutlasting(t, 5, distlocktest.NewWitness(), func(o outlasting) {
-				voters, standbys := o.WithRole(distlock.Voter), o.WithRole(distlock.Standby)
-				l := o.lock(standbys[0], "k", distlock.Detached(time.Hour))
-				standbys[1].Pause() // so that its report comes last
-				time.AfterFunc(4*time.Second, standbys[1].Thaw)
-				var unlock sync.WaitGroup
-				unlock.Go(func() {
-					time.Sleep(after + time.Microsecond)
-					_ = l.Unlock(o.Until(time.Minute)) // may report the lost session
-				})
-				o.crashAndRestart(voters...)
-				o.awaitGrants(o.all...)
-				unlock.Wait()
-				o.wantFree(voters[0], "k")
+		test := func(o outlasting) {
+			voters, standbys := o.WithRole(distlock.Voter), o.WithRole(distlock.Standby)
+			l := o.lock(standbys[0], "k", distlock.Detached(time.Hour))
+			time.Sleep(time.Second) // so that both standbys have the lock in their logs
+			old, late := voters[0].ClusterID(), standbys[1]
+			var unlock sync.WaitGroup
+			unlock.Go(func() {
+				time.Sleep(after + time.Microsecond)
+				_ = l.Unlock(o.Until(time.Minute)) // may report the lost session
 			})
-		})
+			unlock.Go(func() { // makes one report come last
+				for id := old; id == old || id.IsZero(); id = late.ClusterID() {
+					time.Sleep(time.Millisecond)
+				}
+				late.Pause()
+				time.Sleep(4 * time.Second)
+				late.Thaw()
+			})
+			o.crashAndRestart(voters...)
+			o.awaitGrants(o.all...)
+			unlock.Wait()
+			o.wantFree(voters[0], "k")
+		}
+		t.Run("a witness/"+after.String(), func(t *testing.T) { withOutlasting(t, 5, distlocktest.NewWitness(), test) })
+		t.Run("no witness/"+after.String(), func(t *testing.T) { withOutlasting(t, 5, nil, test) })
 	}
 }
 
@@ -341,6 +349,7 @@ func TestVirtualTheWitnessCoversEveryExpiry(t *testing.T) {
 				o.Unlock(o.lock(m, fmt.Sprint("order/", i), distlock.Detached(longExpiry)))
 			}
 			time.Sleep(5 * time.Minute) // the record counts no page any more
+			o.store.(*pagedStore).isRecordSlow.Store(true)
 			end := time.Now().Add(longExpiry)
 			_, err := m.Cluster().LockAll(o.Until(time.Second), tooLargeForTheRecord("k"), distlock.Detached(longExpiry))
 			o.Succeeds(err)

@@ -138,8 +138,12 @@ func TestVirtualRestoredLocksOutrankAnEmptyCluster(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		w.Succeeds(holder.Cluster().WaitReady(w.Until(time.Minute)))
 
+		restored := holder.ClusterID()
 		listsAll.Store(true)
 		time.Sleep(2 * time.Minute)
+		if stray.ClusterID() != restored { // the stray could grant the key before it learns of the lock
+			w.Errorf("the cluster with the lock has yielded, and no fault explains that")
+		}
 		if _, err := stray.Cluster().TryLock(w.Until(time.Minute), "detached"); !errors.Is(err, distlock.ErrHeld) {
 			w.Errorf("a reserved key was granted early: TryLock() = %v, want ErrHeld", err)
 		}

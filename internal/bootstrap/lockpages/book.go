@@ -158,7 +158,8 @@ func (b *book) put(l raftfsm.Outlasting, now time.Time) *entry {
 		return e
 	}
 	isRearmed, isSameKind := e.Armed != l.Armed, e.Mode == l.Mode && e.Check == l.Check
-	if !isRearmed && isSameKind {
+	hasGrown := l.Armed == 0 && l.Left > e.Left // with the SessionTTL
+	if !isRearmed && isSameKind && !hasGrown {
 		return e
 	}
 	isRenewed := isRearmed && e.Armed != 0 && l.Armed != 0 && !l.IsCooldown()

@@ -227,6 +227,7 @@ func (k *Keeper) open(d witness.Detached, loaded []loadedPage) {
 	k.book = newBook(d.Pages)
 	k.touched.take() // starts collecting changes, which must precede the view
 	view, now := k.term.View(), time.Now()
+	k.sessionTTL, _ = k.term.Replica.FSM.SessionTTL()
 	k.start.lastInherited = k.term.InheritedFence()
 	for l := range view.AllOutlasting {
 		if e := k.considerLocked(view, l); e != nil {

@@ -1,6 +1,7 @@
 package lockpages
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -59,10 +60,11 @@ type Keeper struct {
 	// they need the record long after their callers have asked for it.
 	heldShort map[uint64]time.Duration
 	// owed has the entries that a caller may have learned of although the witness doesn't list them.
-	owed     map[uint64]*entry
-	refusal  Refusal
-	isEnding bool // the cluster is shutting down, so short locks are stored too
-	hasEnded bool // the last record has been prepared
+	owed       map[uint64]*entry
+	refusal    Refusal
+	sessionTTL time.Duration // as of the latest heartbeat
+	isEnding   bool          // the cluster is shutting down, so short locks are stored too
+	hasEnded   bool          // the last record has been prepared
 }
 
 // New returns the Keeper of term. It does nothing until Run is called, and a heartbeat is stored.
@@ -121,6 +123,9 @@ func (k *Keeper) placeLocked() {
 	b := k.book
 	all := b.waiting()
 	r, now := &k.record, time.Now()
+	if r.hasOldMember { // it only restores the locks in the record, and would choose the longest itself
+		slices.SortStableFunc(all, func(a, b *entry) int { return cmp.Compare(b.lasts(), a.lasts()) })
+	}
 	if k.isEnding || r.hasOldMember || r.areLocksRare(now) {
 		all = fill(b.pages[0], all)
 	}
@@ -172,6 +177,19 @@ func (k *Keeper) followTouchedLocked() {
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
 		k.followLocked(view, id)
 	}
+}
+
+// followTTLLocked notices a change of the SessionTTL, with which the locks of live sessions grow.
+func (k *Keeper) followTTLLocked() {
+	ttl, _ := k.term.Replica.FSM.SessionTTL()
+	if ttl > k.sessionTTL {
+		view := k.term.View()
+		for l := range view.AllOutlasting {
+			k.followLocked(view, l.Fence)
+		}
+		base.Wake(k.work)
+	}
+	k.sessionTTL = ttl
 }
 
 // followLocked makes the book agree with view about the lock with the given ID.

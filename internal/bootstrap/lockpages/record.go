@@ -144,6 +144,7 @@ func (k *Keeper) List(was witness.Detached, lease time.Duration, isInGrace bool)
 		k.book.markLost()
 	}
 	k.followTouchedLocked()
+	k.followTTLLocked()
 	k.placeLocked()
 	if len(k.heldShort) > 0 {
 		r.short.note(slices.Max(slices.Collect(maps.Values(k.heldShort))), now)
