@@ -119,7 +119,7 @@ func (c *contest) contend() {
 func (c *contest) wantHandover() {
 	end := c.began.Add(c.recipe.WorkTime)
 	wait := c.recipe.WorkTime
-	if c.recipe.Expiry <= wire.ShortLimit { // after a takeover, such a call waits for its own duration
+	if c.recipe.Expiry <= wire.ShortLimit { // the next cluster's grace period waits such a lock out
 		wait = max(wait, takeoverTime+c.recipe.Expiry)
 	}
 	c.wantRivalBetween(end, c.began.Add(wait+handoverTime))
