@@ -43,6 +43,9 @@ Options:
 Combine -n and --at-least to run COMMAND once when several machines share a crontab entry. Pick a
 duration longer than their clock skew and several seconds shorter than the interval, because KEY
 may stay locked for an extra SessionTTL/5, or an extra 2*SessionTTL if distlock is killed.
+If a new cluster restores KEY from the witness, it may stay locked for up to 5 minutes longer.
+--at-least needs a cluster with a witness or a data directory, and so does a --kill-after of over
+90% of SessionTTL. Other clusters refuse them with exit code 78, and a full witness with 75.
 
 SIGTERM, SIGINT and SIGQUIT are forwarded to COMMAND and its children, and the lock is held until
 they all exit. SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH go only to COMMAND. A signal that also hits
@@ -223,19 +226,19 @@ func (t *task) acquire(ctx context.Context, o runOptions) (err error) {
 	}
 	t.killAfter = o.killAfter
 	if t.killAfter < 0 {
-		// A new cluster may not learn of a cooldown, so the default also fits before the session ends.
+		// The default fits before the session ends, so it is safe in a cluster that stores nothing.
 		t.killAfter = t.member.margin()
 	}
 	opts := []distlock.LockOption{distlock.Cooldown(t.cooldown())}
 	if o.atLeast > 0 {
-		// After a takeover, a call only waits out an unrecorded lock for its own duration.
+		// Ask for the whole time now, so that a witness without room refuses this first call.
 		opts = append(opts, distlock.Detached(max(t.member.leastLimit(), o.atLeast)))
 	}
 	if o.shared {
 		opts = append(opts, distlock.Shared())
 	}
 	trying := joining
-	if !o.try && o.wait == 0 { // after a takeover, even a try can wait for longer than joining
+	if !o.try && o.wait == 0 { // even a try waits for the witness to record the lock
 		trying = ctx
 	}
 	t.lock, err = cluster.TryLock(trying, o.key, opts...)
@@ -256,11 +259,25 @@ func (t *task) acquire(ctx context.Context, o runOptions) (err error) {
 	case held: // as silent as flock, because cron mails all output
 		return &exitError{code: o.heldCode}
 	case err != nil:
-		return lockFailure(err)
+		return t.explain(o, err)
 	case o.verbose:
 		say("locked %q with fence %d after %v", o.key, t.lock.Fence(), time.Since(began).Round(time.Millisecond))
 	}
 	return nil
+}
+
+// explain is lockFailure for a call that has failed to acquire the key. parseRun has checked the
+// arguments, so a long lock can only be invalid because the cluster has nowhere to store it.
+func (t *task) explain(o runOptions, err error) error {
+	_, ttl := t.member.sessions.TimeLeft()
+	if !errors.Is(err, distlock.ErrInvalid) || o.atLeast == 0 && t.cooldown() <= ttl {
+		return lockFailure(err)
+	}
+	option := "--at-least"
+	if o.atLeast == 0 {
+		option = "--kill-after above " + (ttl - t.member.margin()).String()
+	}
+	return fail(exitSettings, "%s needs a cluster with a Witness or a DataDir: %w", option, err)
 }
 
 // isStillHeld reports whether a wait for a key that was held has ended with err because of others.

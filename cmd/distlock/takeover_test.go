@@ -1,12 +1,15 @@
 package main
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/harness/scenario"
 	"github.com/godistlock/distlock/internal/lifecycle"
 	"github.com/godistlock/distlock/internal/node"
 )
@@ -28,17 +31,56 @@ func acquireAsRun(t *testing.T, c *distlocktest.Cluster, name string, o runOptio
 	if err != nil {
 		t.Fatal(err)
 	}
-	sessions := lifecycle.Inspect(node.Reveal(new(distlock.Config)).Monitor(cluster)).Sessions
-	run := &task{member: &member{cluster: cluster, sessions: sessions, joinTimeout: defaultJoinTimeout}}
-	err = run.acquire(t.Context(), o)
-	if err == nil && o.atLeast > 0 {
-		err = run.keep(t.Context(), o.atLeast)
-	}
+	run, err := acquireIn(t, cluster, o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	run.started = time.Now()
 	return run
+}
+
+func acquireIn(t *testing.T, cluster *distlock.Cluster, o runOptions) (*task, error) {
+	sessions := lifecycle.Inspect(node.Reveal(new(distlock.Config)).Monitor(cluster)).Sessions
+	run := &task{member: &member{cluster: cluster, sessions: sessions, joinTimeout: defaultJoinTimeout}}
+	err := run.acquire(t.Context(), o)
+	if err == nil && o.atLeast > 0 {
+		err = run.keep(t.Context(), o.atLeast)
+	}
+	run.started = time.Now()
+	return run, err
+}
+
+func TestRunSaysIfItsLockCannotBeStored(t *testing.T) {
+	none, full := scenario.WithoutStorage, scenario.WithFullWitness
+	for _, test := range []struct {
+		start func(*testing.T) *distlock.Cluster
+		args  string
+		code  int
+		text  string
+	}{
+		{none, "report", 0, ""},
+		{none, "--kill-after 9 report", 0, ""},
+		{none, "--kill-after 10 report", exitSettings, "--kill-after above 9s needs a cluster with a Witness or a DataDir"},
+		{none, "--at-least 1 report", exitSettings, "--at-least needs a cluster with a Witness or a DataDir"},
+		{none, "-n -E 0 --at-least 1h report", exitSettings, "--at-least needs"},
+		{full, "report", 0, ""},
+		{full, "--at-least 20 report", 0, ""},
+		{full, "-n --at-least 1h report", exitNoMajority, "DataDir"},
+		{full, "--kill-after 1m report", exitNoMajority, "DataDir"},
+	} {
+		t.Run(test.args, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o, err := parseRun(strings.Fields(test.args + " true"))
+				if err != nil {
+					t.Fatal(err)
+				}
+				run, err := acquireIn(t, test.start(t), o)
+				run.release(t.Context())
+				if exitCode(err) != test.code || !strings.Contains(fmt.Sprint(err), test.text) {
+					t.Errorf("got exit code %d and %v, want %d and %q", exitCode(err), err, test.code, test.text)
+				}
+			})
+		})
+	}
 }
 
 func TestRunKeepsItsKeyThroughATakeover(t *testing.T) {
