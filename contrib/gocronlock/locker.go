@@ -39,9 +39,12 @@ import (
 //
 // gocron can't cancel a job whose process loses contact with the cluster, so the process renews a
 // Detached lock while the job runs. Runs can only overlap if a pause or an outage lasts longer than
-// about 45 seconds. In return, a crash during a run blocks the job for about a minute, and a
-// takeover after a crash blocks every job for that long. Cluster.RunCron cancels its job instead,
-// so it fails over sooner.
+// about 45 seconds. In return, a crash during a run blocks the job for about a minute.
+// Cluster.RunCron cancels its job instead, so it fails over sooner.
+//
+// The Locker works in any cluster, but its locks only outlast the loss of all processes if there is
+// a Witness or a DataDir. A witness stores up to two locks for each job. If it has no room for
+// them, runs are skipped as in a full cluster, with an error that matches distlock.ErrLimit.
 //
 // If a job hangs, force-unlock its name. Another process can then start it within a minute. If the
 // hung process has lost its session since the run began, restart that process instead.
@@ -146,11 +149,16 @@ func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	// would run the tick again.
 	ctx, cancel := context.WithTimeout(ctx, l.minGap/2)
 	defer cancel()
+	var reason error // why the previous attempt has failed
 	for {
 		run, err := l.start(ctx, j, asked)
+		if reason != nil && errors.Is(err, context.DeadlineExceeded) {
+			return nil, errors.Join(reason, err)
+		}
 		if !isTransient(err) {
 			return run, err
 		}
+		reason = err
 		select {
 		case <-time.After(retryDelay):
 		case <-ctx.Done():
