@@ -3,7 +3,8 @@
 //
 // certmagic's Lock and Unlock can't report a lost lock, so the locks are Detached. No fixed expiry
 // would be long enough, because certmagic keeps its lock while it retries a failed order for up to
-// 30 days. Each lock is therefore renewed in the background.
+// 30 days. Each lock is therefore renewed in the background. The cluster needs a Witness or a
+// DataDir, or Lock and TryLock fail with distlock.ErrInvalid.
 //
 // If a pause, a partition or a witness outage keeps a process from renewing its lock before it
 // expires, a second process may order the same certificate, which counts against your certificate

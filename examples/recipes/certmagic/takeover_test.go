@@ -8,8 +8,8 @@ import (
 	"github.com/godistlock/distlock/internal/harness/scenario"
 )
 
-func TestAnOrderKeepsItsLockThroughATakeover(t *testing.T) {
-	scenario.DetachedRecipe{
+func recipe() scenario.DetachedRecipe {
+	return scenario.DetachedRecipe{
 		Expiry: expiry, WorkTime: 2 * expiry,
 		Do: func(ctx context.Context, cluster *distlock.Cluster, work func()) error {
 			storage := NewStorage(cluster, nil)
@@ -19,5 +19,9 @@ func TestAnOrderKeepsItsLockThroughATakeover(t *testing.T) {
 			work()
 			return storage.Unlock(context.WithoutCancel(ctx), "order")
 		},
-	}.RunTakeovers(t)
+	}
 }
+
+func TestAnOrderKeepsItsLockThroughATakeover(t *testing.T) { recipe().RunTakeovers(t) }
+
+func TestAnOrderFailsIfItsLockCannotBeStored(t *testing.T) { recipe().RunRefusals(t) }

@@ -14,7 +14,8 @@
 //   - RenewDeadline (usually 10 s), while it retries that renewal;
 //   - RenewDeadline again if ReleaseOnCancel is set, while it tries to step down.
 //
-// With the usual values, a cooldown of 25 s gives your controller 3 s to stop.
+// With the usual values, a cooldown of 25 s gives your controller 3 s to stop. A cooldown above
+// SessionTTL needs a cluster with a Witness or a DataDir.
 //
 // # Shutting down
 //
@@ -27,6 +28,7 @@ package clientgo
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
@@ -39,8 +41,12 @@ const longest = 30 * 24 * time.Hour
 
 // NewLock returns a value for leaderelection.LeaderElectionConfig.Lock. All processes must use the
 // same key, and each needs a unique, non-empty identity, such as its pod name.
-func NewLock(cluster *distlock.Cluster, key, identity string, cooldown time.Duration) resourcelock.Interface {
-	return &electionLock{cluster: cluster, key: key, identity: identity, cooldown: cooldown}
+//
+// client-go retries after every error, so the lock calls abort if the cluster rejects it with
+// distlock.ErrInvalid. Pass the function that cancels the election's context, and report
+// context.Cause when the election returns.
+func NewLock(cluster *distlock.Cluster, key, identity string, cooldown time.Duration, abort context.CancelCauseFunc) resourcelock.Interface {
+	return &electionLock{cluster: cluster, key: key, identity: identity, cooldown: cooldown, abort: abort}
 }
 
 type record = resourcelock.LeaderElectionRecord
@@ -49,6 +55,7 @@ type electionLock struct {
 	cluster       *distlock.Cluster
 	key, identity string
 	cooldown      time.Duration
+	abort         context.CancelCauseFunc
 	lock          *distlock.Lock
 }
 
@@ -72,6 +79,8 @@ func (e *electionLock) Update(ctx context.Context, r record) error {
 		distlock.Cooldown(e.cooldown), distlock.Wait(longest), distlock.TTL(longest))
 	if err == nil {
 		e.lock = lock
+	} else if errors.Is(err, distlock.ErrInvalid) {
+		e.abort(err)
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection"
 
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/harness/scenario"
 )
 
 // recommended is the cooldown that the package recommends for the timings in campaign.
@@ -29,7 +30,7 @@ func campaign(t *testing.T, c *distlocktest.Cluster, i int, cooldown time.Durati
 	t.Cleanup(running.Wait)
 	running.Go(func() {
 		leaderelection.RunOrDie(ctx, leaderelection.LeaderElectionConfig{
-			Lock:          NewLock(c.Member(i), "controller", strconv.Itoa(i), cooldown),
+			Lock:          NewLock(c.Member(i), "controller", strconv.Itoa(i), cooldown, func(err error) { t.Error(err) }),
 			LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 2 * time.Second, ReleaseOnCancel: true,
 			Callbacks: leaderelection.LeaderCallbacks{
 				OnStartedLeading: func(context.Context) { self.began <- time.Now() },
@@ -76,6 +77,22 @@ func TestOnlyCooldownPreventsTwoLeaders(t *testing.T) {
 	if gap := gapAfter(t, 0, cut); gap >= 0 {
 		t.Errorf("without a cooldown, got a gap of %s between the leaders, want an overlap", gap)
 	}
+}
+
+func TestElectionEndsIfTheClusterCannotStoreItsCooldown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, abort := context.WithCancelCause(t.Context())
+		defer time.AfterFunc(time.Minute, func() { abort(nil) }).Stop()
+		leaderelection.RunOrDie(ctx, leaderelection.LeaderElectionConfig{
+			Lock:          NewLock(scenario.WithoutStorage(t), "controller", "0", recommended, abort),
+			LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 2 * time.Second, ReleaseOnCancel: true,
+			Callbacks: leaderelection.LeaderCallbacks{
+				OnStartedLeading: func(context.Context) { t.Error("got a leader, want none") },
+				OnStoppedLeading: func() {},
+			},
+		})
+		scenario.WantNeedsStorage(t, context.Cause(ctx))
+	})
 }
 
 func TestLeaderThatStepsDownSkipsTheCooldown(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 func TestScenariosOfElectionLock(t *testing.T) {
 	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) {
 		s.Singleton(func(ctx context.Context, p *scenario.Pod, job scenario.Func) error {
-			lock := NewLock(p.Cluster, "controller", p.Name, recommended)
+			lock := NewLock(p.Cluster, "controller", p.Name, recommended, func(err error) { t.Error(err) })
 			election := newElection(lock, job)
 			election.ReleaseOnCancel = true
 			restartUntilDone(ctx, func(ctx context.Context) { leaderelection.RunOrDie(ctx, election) })

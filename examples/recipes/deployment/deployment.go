@@ -13,7 +13,8 @@ import (
 // Lock joins the cluster, locks the key "deploy" for an hour, and leaves. To unlock it earlier,
 // pass the handle to Cluster.Release in any process.
 //
-// config is your service's configuration with a different Bind address.
+// config is your service's configuration with a different Bind address. The service needs a Witness
+// or a DataDir, or Lock fails with distlock.ErrInvalid.
 func Lock(ctx context.Context, config distlock.Config) (distlock.Handle, error) {
 	config.NoVote = true // the quorum must not depend on a short-lived process
 	cluster, err := distlock.JoinContext(ctx, config)

@@ -8,7 +8,8 @@
 //
 // gocron can't cancel a job whose process loses contact, so the Locker renews a Detached lock while
 // the job runs. See NewLocker for how long that lock lasts. An Elector has no such lock, so its
-// runs can overlap after a failover.
+// runs can overlap after a failover. The Locker works in any cluster, but its locks only outlast
+// the loss of all processes with a Witness or a DataDir.
 package gocron
 
 import (

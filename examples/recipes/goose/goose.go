@@ -4,6 +4,9 @@
 // goose's interface can't report a lost lock, so the locker uses a Detached lock. If you would
 // rather cancel the migration when the lock is lost, skip the locker and call Provider.Up from the
 // migrations recipe.
+//
+// An expiry above SessionTTL needs a cluster with a Witness or a DataDir, or Up fails with
+// distlock.ErrInvalid.
 package goose
 
 import (

@@ -8,8 +8,8 @@ import (
 	"github.com/godistlock/distlock/internal/harness/scenario"
 )
 
-func TestLockerOutlastsATakeover(t *testing.T) {
-	scenario.DetachedRecipe{
+func recipe() scenario.DetachedRecipe {
+	return scenario.DetachedRecipe{
 		Expiry: expiry, WorkTime: expiry / 5 * 4,
 		Do: func(ctx context.Context, cluster *distlock.Cluster, work func()) error {
 			locker := NewLocker(cluster, expiry)
@@ -19,5 +19,9 @@ func TestLockerOutlastsATakeover(t *testing.T) {
 			work()
 			return locker.Unlock(ctx, nil)
 		},
-	}.RunTakeovers(t)
+	}
 }
+
+func TestLockerOutlastsATakeover(t *testing.T) { recipe().RunTakeovers(t) }
+
+func TestLockerFailsIfItsLockCannotBeStored(t *testing.T) { recipe().RunRefusals(t) }

@@ -42,6 +42,9 @@ func Run(ctx context.Context, cluster *distlock.Cluster, up func(context.Context
 // Choose expiry so that your longest migration finishes within 80% of it. If up takes longer, or
 // the process loses its session, the error matches distlock.ErrNotHeld. That doesn't mean that up
 // was interrupted, only that it may have overlapped with another process's migration.
+//
+// An expiry above SessionTTL needs a cluster with a Witness or a DataDir, or RunDetached fails with
+// distlock.ErrInvalid.
 func RunDetached(ctx context.Context, cluster *distlock.Cluster, expiry time.Duration, up func() error) error {
 	return cluster.Do(ctx, key, func(context.Context, distlock.Fence) error {
 		return up()

@@ -9,9 +9,9 @@ import (
 	"github.com/godistlock/distlock/internal/harness/scenario"
 )
 
-func TestRunDetachedOutlastsATakeover(t *testing.T) {
+func recipe() scenario.DetachedRecipe {
 	const expiry = 2 * time.Minute
-	scenario.DetachedRecipe{
+	return scenario.DetachedRecipe{
 		Expiry: expiry, WorkTime: expiry / 5 * 4,
 		Do: func(ctx context.Context, cluster *distlock.Cluster, work func()) error {
 			return RunDetached(ctx, cluster, expiry, func() error {
@@ -19,5 +19,9 @@ func TestRunDetachedOutlastsATakeover(t *testing.T) {
 				return nil
 			})
 		},
-	}.RunTakeovers(t)
+	}
 }
+
+func TestRunDetachedOutlastsATakeover(t *testing.T) { recipe().RunTakeovers(t) }
+
+func TestRunDetachedFailsIfItsLockCannotBeStored(t *testing.T) { recipe().RunRefusals(t) }

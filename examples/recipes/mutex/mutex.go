@@ -35,7 +35,8 @@ type Mutex struct {
 
 // New returns a Mutex for key. Lock and TryLock give up after wait. The critical section should
 // finish within 80% of expiry, which counts from a moment during Lock. A crashed holder blocks the
-// key for the full expiry.
+// key for the full expiry. An expiry above SessionTTL needs a cluster with a Witness or a DataDir,
+// or Lock and TryLock fail with distlock.ErrInvalid.
 func New(locker distlock.Locker, key string, expiry, wait time.Duration) *Mutex {
 	return &Mutex{locker: locker, key: key, expiry: expiry, wait: wait}
 }

@@ -13,6 +13,9 @@
 // expiring. Choose an expiry of at least twice the longest outage that the work must survive.
 // After an outage, Unlock returns ErrNotHeld even if the key stayed locked, so use Until to tell
 // whether the work may have overlapped. Work that hangs keeps its lock until the process exits.
+//
+// An expiry above SessionTTL needs a cluster with a Witness or a DataDir. Pass the same expiry to
+// Lock and Start, so that a cluster that can't store it refuses it before the work begins.
 package renewal
 
 import (
@@ -30,12 +33,14 @@ type Renewer struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
-	mu    sync.Mutex // guards until
+	mu    sync.Mutex // guards the fields below
 	until time.Time
+	err   error
 }
 
-// Start renews lock, which must be Detached, until Stop is called, the lock is gone or the cluster
-// stops. It takes no context, because work that ignores cancellation still needs its lock.
+// Start renews lock, which must be Detached, until Stop is called, the lock is gone, or the cluster
+// stops or rejects the expiry as invalid. It takes no context, because work that ignores
+// cancellation still needs its lock.
 func Start(cluster *distlock.Cluster, lock *distlock.Lock, expiry time.Duration) *Renewer {
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &Renewer{lock: lock, cancel: cancel}
@@ -61,10 +66,23 @@ func (r *Renewer) Until() time.Time {
 	return r.until
 }
 
-func (r *Renewer) setUntil(until time.Time) {
+// Err returns why the latest renewal has failed, or nil.
+func (r *Renewer) Err() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.until = until
+	return r.err
+}
+
+// record stores the result of a renewal that, if it has succeeded, can be relied on until then.
+func (r *Renewer) record(until time.Time, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch r.err = err; {
+	case err == nil:
+		r.until = until
+	case errors.Is(err, distlock.ErrNotHeld):
+		r.until = time.Time{}
+	}
 }
 
 // run renews immediately, and then on a ticker instead of sleeping between calls. An expiry counts
@@ -80,11 +98,11 @@ func (r *Renewer) run(ctx context.Context, cluster *distlock.Cluster, expiry tim
 			// handle can extend it.
 			err = cluster.Extend(ctx, r.lock.Handle(), expiry)
 		}
-		switch {
-		case err == nil:
-			r.setUntil(began.Add(expiry / 5 * 4)) // the rest allows for clock drift
-		case errors.Is(err, distlock.ErrNotHeld):
-			r.setUntil(time.Time{})
+		if errors.Is(err, context.Canceled) { // by Stop
+			return
+		}
+		r.record(began.Add(expiry/5*4), err) // the rest allows for clock drift
+		if errors.Is(err, distlock.ErrNotHeld) || errors.Is(err, distlock.ErrInvalid) {
 			return
 		}
 		select {

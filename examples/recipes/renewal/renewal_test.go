@@ -9,6 +9,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/examples/recipes/internal/recipetest"
+	"github.com/godistlock/distlock/internal/harness/scenario"
 )
 
 // contest is a follower that renews a lock, and a rival in the leader that waits for the key.
@@ -141,4 +142,29 @@ func TestUntilDoesNotWaitForTheNextRenewalAfterAForceUnlock(t *testing.T) {
 			t.Errorf("Until() = %v, want the zero time", got)
 		}
 	})
+}
+
+func TestErrReportsAnExpiryThatTheClusterCannotStore(t *testing.T) {
+	for name, test := range map[string]struct {
+		start func(*testing.T) *distlock.Cluster
+		want  error
+	}{
+		"no storage":   {scenario.WithoutStorage, distlock.ErrInvalid},
+		"full witness": {scenario.WithFullWitness, distlock.ErrLimit},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cluster := test.start(t)
+				lock, err := cluster.Lock(t.Context(), "invoices", distlock.Detached(8*time.Second))
+				recipetest.Must(t, err)
+				renewer := Start(cluster, lock, time.Minute)
+				time.Sleep(5 * time.Second)
+				renewer.Stop()
+				recipetest.WantErr(t, renewer.Err(), test.want)
+				if until := renewer.Until(); !until.IsZero() {
+					t.Errorf("Until() = %v, want the zero time", until)
+				}
+			})
+		})
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/http"
 	"path"
 	"strings"
 	"time"
@@ -21,8 +22,12 @@ import (
 )
 
 // cooldown keeps the key locked after a lost lock, while the store may still be writing. It matches
-// the default of tusd's GracefulRequestCompletionTimeout.
+// the default of tusd's GracefulRequestCompletionTimeout. If it exceeds your SessionTTL, which has
+// the same default, the cluster needs a Witness or a DataDir.
 const cooldown = 10 * time.Second
+
+// errRefused is the response if the cluster refuses a lock, rather than taking too long.
+var errRefused = tusd.NewError("ERR_LOCK_REFUSED", "the server cannot lock the upload; see its log", http.StatusInternalServerError)
 
 // longest is the maximum Wait and TTL. Passing it overrides any short values in Config.Defaults.
 const longest = 30 * 24 * time.Hour
@@ -50,9 +55,12 @@ type uploadLock struct {
 
 func (u *uploadLock) Lock(ctx context.Context, requestUnlock func()) (err error) {
 	u.lock, err = u.cluster.Lock(ctx, u.key, distlock.Cooldown(cooldown), distlock.Wait(longest), distlock.TTL(longest))
-	if err != nil {
+	if err != nil { // don't return err, because tusd would expose its text to the client
 		slog.Default().Warn("cannot lock an upload", "error", err)
-		return tusd.ErrLockTimeout // tusd would expose err's text to the client
+		if errors.Is(err, distlock.ErrInvalid) || errors.Is(err, distlock.ErrLimit) {
+			return errRefused
+		}
+		return tusd.ErrLockTimeout
 	}
 	held := u.lock.Context(context.WithoutCancel(ctx))
 	go func() {

@@ -21,6 +21,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/examples/recipes/internal/recipetest"
+	"github.com/godistlock/distlock/internal/harness/scenario"
 )
 
 func serveUploads(t *testing.T, cluster *distlock.Cluster, dir string) *httptest.Server {
@@ -128,5 +129,22 @@ func TestOtherSpellingsCannotBypassTheLock(t *testing.T) {
 		}
 		_, err = Locker{cluster}.NewLock("../uploads/7")
 		recipetest.WantErr(t, err, tusd.ErrNotFound)
+	})
+}
+
+func TestLockerWorksWithoutStorage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lock, err := Locker{scenario.WithoutStorage(t)}.NewLock("7")
+		recipetest.Must(t, err)
+		recipetest.Must(t, lock.Lock(t.Context(), func() {}))
+		recipetest.Must(t, lock.Unlock())
+	})
+}
+
+func TestRefusedLockIsNoTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lock, err := Locker{distlocktest.New(t, 1).Member(0)}.NewLock(strings.Repeat("x", 2000))
+		recipetest.Must(t, err)
+		recipetest.WantErr(t, lock.Lock(t.Context(), func() {}), errRefused)
 	})
 }

@@ -4,6 +4,8 @@
 // Leave doesn't wait for detached locks, and they can't be unlocked once it has returned. A task
 // that was still running at shutdown would therefore block its key until the expiry. To avoid that,
 // the worker drains its tasks in a function passed to LeaveWhenDone, while locks still work.
+//
+// The cluster needs a Witness or a DataDir, or every task fails with distlock.ErrInvalid.
 package worker
 
 import (
@@ -34,6 +36,7 @@ type Task struct {
 	Run func() error
 	// Finish receives the result, so that it can acknowledge or requeue the message. An error matching
 	// distlock.ErrNotHeld means that Run was called and may have overlapped with another task.
+	// Requeuing doesn't help after distlock.ErrInvalid, so report that error.
 	Finish func(error)
 }
 

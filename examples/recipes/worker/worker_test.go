@@ -9,6 +9,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/examples/recipes/internal/recipetest"
+	"github.com/godistlock/distlock/internal/harness/scenario"
 )
 
 // service runs the worker in process 0 of three.
@@ -93,4 +94,17 @@ func TestRunReturnsWhenTheClusterStops(t *testing.T) {
 			t.Error("Run returned before its task finished, want it to wait")
 		}
 	})
+}
+
+func TestTaskFailsIfItsLockCannotBeStored(t *testing.T) {
+	scenario.DetachedRecipe{
+		Do: func(ctx context.Context, cluster *distlock.Cluster, work func()) (result error) {
+			ctx, stop := context.WithCancel(ctx)
+			defer stop()
+			tasks := make(chan Task, 1)
+			tasks <- Task{Key: "invoices", Run: func() error { work(); return nil }, Finish: func(err error) { result = err; stop() }}
+			_ = Run(ctx, cluster, tasks)
+			return result
+		},
+	}.RunRefusals(t)
 }
