@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
 const (
@@ -18,9 +19,10 @@ const (
 	racingRounds = 5
 )
 
-// CheckWitness tests that w satisfies the distlock.Witness contract. It leaves about 20 records
-// behind, under randomized group names containing "distlocktest". It runs subtests, so it cannot be
-// used in a synctest bubble.
+// CheckWitness tests that w satisfies the distlock.Witness contract. That includes keeping a record
+// for each name, because one cluster stores its long locks under further names. It leaves about 20
+// records behind, under randomized group names containing "distlocktest". It runs subtests, so it
+// cannot be used in a synctest bubble.
 func CheckWitness(t *testing.T, w distlock.Witness) {
 	t.Helper()
 	id := "distlocktest-" + strings.ToLower(rand.Text()[:10])
@@ -118,12 +120,13 @@ func (c witnessCheck) race(group string) {
 	}
 }
 
-// groups checks that any valid Config.Group has a record of its own.
+// groups checks that any valid Config.Group has a record of its own, and so has each of its pages.
 func (c witnessCheck) groups(group string) {
 	long := group + strings.Repeat("x", 63-len(group))
 	names := []string{
 		group, strings.ToUpper(group), group + " ", group + "e", group + "é", group + "🔒", group + "🔑",
 		group + "/a", group + "_a", group + "-a", group + `'";--\%`, "." + group, long + "a", long + "b",
+		witness.PageName(group, 1), witness.PageName(group, 2), witness.PageName(group, witness.MaxPages),
 	}
 	versions := make([]string, len(names))
 	for i, name := range names {

@@ -21,7 +21,7 @@ var flaws = map[string]string{
 	"overwrites": "versions", "repeats-versions": "versions", "caches": "versions", "fails-on-conflict": "versions",
 	"recreates": "versions", "is-not-atomic": "race", "folds-case": "groups", "trims-spaces": "groups",
 	"merges-emoji": "groups", "cuts-names": "groups", "cuts-records": "records", "rewrites-json": "records",
-	"ignores-context": "context",
+	"ignores-context": "context", "ignores-names": "groups", "drops-suffixes": "groups",
 }
 
 // flawedWitness is correct, except for its flaw.
@@ -46,6 +46,11 @@ func (w *flawedWitness) key(group string) string {
 		return strings.TrimSpace(group)
 	case "merges-emoji":
 		return strings.Map(func(r rune) rune { return min(r, 0xfffd) }, group)
+	case "ignores-names":
+		return ""
+	case "drops-suffixes":
+		name, _, _ := strings.Cut(group, ".locks-")
+		return name
 	case "cuts-names":
 		return group[:min(len(group), 63)]
 	}
