@@ -18,8 +18,9 @@ import (
 // because the call still needs time to connect. The cluster retries failed calls.
 const poolWait = time.Second
 
-// poolPoll is the polling interval for the pool, which has no way to signal a free connection.
-const poolPoll = 25 * time.Millisecond
+// poolPoll is the polling interval for the pool, which has no way to signal a free connection. It
+// is about the time of a write, because calls for pages queue here even if the database is healthy.
+const poolPoll = time.Millisecond
 
 // awaitFreeConn waits until the witness's earlier calls are no longer using all of db's
 // connections.
