@@ -1,0 +1,64 @@
+package sqltest
+
+import (
+	"database/sql"
+	"testing"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/longlocks"
+)
+
+// pool is how an application has configured the witness's *sql.DB.
+type pool struct {
+	name      string
+	configure func(*sql.DB)
+}
+
+var (
+	defaultPool   = pool{"default pool", func(*sql.DB) {}}
+	oneConnection = pool{"one connection", func(db *sql.DB) { db.SetMaxOpenConns(1) }}
+	idlePool      = pool{"12 idle connections", func(db *sql.DB) { db.SetMaxIdleConns(12) }}
+)
+
+// processesWith returns a function that configures processes with one new table, and a pool each.
+func (d database) processesWith(t testing.TB, dsn string, p pool, cfg distlock.Config) func() distlock.Config {
+	table := d.witness(t, dsn).Table
+	return func() distlock.Config {
+		db, err := sql.Open(d.driver, dsn)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { db.Close() })
+		p.configure(db)
+		cfg.Witness = distlock.SQLWitness{DB: db, Dialect: d.dialect, Table: table}
+		return cfg
+	}
+}
+
+func TestLongLocksOutlastAllProcesses(t *testing.T) {
+	for _, p := range []pool{defaultPool, oneConnection} {
+		t.Run(p.name, func(t *testing.T) {
+			eachWitness(t, func(t *testing.T, d database, dsn string) {
+				t.Parallel()
+				cfg := distlock.Config{SessionTTL: sessionTTL, WitnessTimeout: witnessTimeout}
+				longlocks.Start(t, d.processesWith(t, dsn, p, cfg)).CheckRestore()
+			})
+		})
+	}
+}
+
+func BenchmarkLongLocks(b *testing.B) {
+	for _, s := range []struct {
+		name, variable string
+		database
+	}{{"postgres", "DISTLOCK_TEST_POSTGRES", postgres}, {"mysql", "DISTLOCK_TEST_MYSQL", mariadb}} {
+		for _, p := range []pool{defaultPool, oneConnection, idlePool} {
+			b.Run(s.name+"/"+p.name, func(b *testing.B) {
+				dsn := server(b, s.variable)
+				longlocks.Measure(b, func(b *testing.B) func() distlock.Config {
+					return s.processesWith(b, dsn, p, distlock.Config{Group: "shop"})
+				})
+			})
+		}
+	}
+}
