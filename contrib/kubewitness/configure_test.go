@@ -13,7 +13,7 @@ import (
 	"github.com/godistlock/distlock/distlocktest"
 )
 
-func (m mount) configure(t *testing.T, cfg distlock.Config) distlock.Config {
+func (m mount) configure(t testing.TB, cfg distlock.Config) distlock.Config {
 	t.Helper()
 	if err := kube.Configure(&cfg, m.environment()); err != nil {
 		t.Fatal(err)

@@ -27,18 +27,23 @@
 //	  verbs: [get, patch]
 //	- apiGroups: [coordination.k8s.io]
 //	  resources: [leases]
-//	  resourceNames: [shop.locks-1, shop.locks-2] # one for each 100 long detached locks or cooldowns
+//	  resourceNames: [shop.locks-1, shop.locks-2] # and so on; locks.yaml lists 24
 //	  verbs: [get, patch]
 //	- apiGroups: [""]
 //	  resources: [pods]
 //	  verbs: [get] # only for the Platform
 //
+// The numbered Leases are pages. Each stores about 130 detached locks or cooldowns that last over
+// 30 seconds, and is created on first use. Number them from 1 without a gap. Once they are full,
+// further such locks fail with [distlock.ErrLimit]. If the Role has none, the cluster can hold only
+// about 15 such locks, and each process logs a warning at startup.
+//
 // A Group that is not a valid object name, such as "My Shop", becomes "group-my-shop-" followed by
-// its hex SHA-256. Errors include the Lease name. The record is stored in the distlock/record
-// annotation. Every write also sets the label velero.io/exclude-from-backup=true, because a
-// restored record is stale and a copy in another namespace points to the original processes. If you
-// use other backup tools, exclude the Lease there too. Other annotations and labels are preserved.
-// This package does not log.
+// its hex SHA-256. If it is longer than 53 bytes, its pages are named after a hash instead. Errors
+// include the Lease name. The record is stored in the distlock/record annotation. Every write also
+// sets the label velero.io/exclude-from-backup=true, because a restored record is stale and a copy
+// in another namespace points to the original processes. If you use other backup tools, exclude the
+// Leases there too. Other annotations and labels are preserved. This package does not log.
 //
 // See [On Kubernetes] for setup instructions, an example program and manifests.
 //
@@ -66,7 +71,12 @@ func Configure(cfg *distlock.Config) error { return incluster.Configure(cfg) }
 // In a pod, prefer [Configure].
 //
 // Give the witness a dedicated client. Each client has a single rate limiter (5 QPS by default),
-// and if your application exhausts it, the witness is throttled too and the cluster stalls.
+// and if your application exhausts it, the witness is throttled too and the cluster stalls. If you
+// use detached locks or cooldowns of over 30 seconds, turn the limiter off with a QPS of -1,
+// because each of them is a write.
+//
+// This witness can't read the API server's clock, so the time during which no process runs doesn't
+// count towards a lock's expiry.
 func New(leases typed.LeaseInterface) distlock.Witness { return kube.NewWitness(clientGo{leases}) }
 
 // InCluster returns a witness that uses the pod's ServiceAccount and namespace. It makes no API

@@ -124,6 +124,9 @@ func TestLeaseName(t *testing.T) {
 	for group, want := range map[string]string{
 		"shop": "shop", "a.b-0": "a.b-0",
 		"My Shop": "group-my-shop-b14e767036cc8d6b1dad80814d84d84b284a01ab8b12f8026fbcddc927971a5e",
+
+		"shop.locks-1":    "shop.locks-1",
+		"My Shop.locks-1": "group-my-shop-b14e767036cc8d6b1dad80814d84d84b284a01ab8b12f8026fbcddc927971a5e.locks-1",
 	} {
 		if got := leaseName(group); got != want {
 			t.Errorf("leaseName(%q) = %q, want %q", group, got, want)
@@ -133,6 +136,7 @@ func TestLeaseName(t *testing.T) {
 	for _, group := range []string{
 		"shop", "Shop", "shop-", "-shop", "shop.", "a..b", "a/b", "a_b", "a-b", "", ".", "..", "%2F", "🔒", "\xff",
 		strings.Repeat("Ⱥ", 32), strings.Repeat("a", 64), strings.Repeat("a", 300), strings.Repeat("a", 301), leaseName("Shop"), leaseName("."),
+		"Shop.locks-1", "Shop.locks-2", "..locks-1", ".locks-1", leaseName("Shop.locks-1"),
 	} {
 		name := leaseName(group)
 		if other, taken := groups[name]; taken || len(validation.IsDNS1123Subdomain(name)) > 0 {

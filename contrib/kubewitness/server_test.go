@@ -51,7 +51,7 @@ type server struct {
 	client          client // of the witnesses
 }
 
-func theServer(t *testing.T) *server {
+func theServer(t testing.TB) *server {
 	t.Helper()
 	dir := os.Getenv("DISTLOCK_TEST_KUBERNETES")
 	if dir == "" {
@@ -93,7 +93,7 @@ func (s *server) try(method, path, body string) ([]byte, error) {
 // namespace is a new namespace of one test.
 type namespace struct {
 	*server
-	t    *testing.T
+	t    testing.TB
 	name string
 }
 
@@ -107,7 +107,7 @@ const (
 
 // newNamespace sets the level for good. The API server reads it from a cache, so it would apply a
 // later change only after a delay.
-func (s *server) newNamespace(t *testing.T, level securityLevel) namespace {
+func (s *server) newNamespace(t testing.TB, level securityLevel) namespace {
 	t.Helper()
 	n := namespace{s, t, "test-" + strings.ToLower(rand.Text())}
 	n.do(http.MethodPost, "/api/v1/namespaces",
@@ -150,7 +150,7 @@ func (n namespace) apply(text string) error {
 
 // deploy applies locks.yaml to a new namespace, after the given replacements. It returns when the
 // Role is in force.
-func (s *server) deploy(t *testing.T, oldNew ...string) namespace {
+func (s *server) deploy(t testing.TB, oldNew ...string) namespace {
 	t.Helper()
 	n := s.newNamespace(t, privileged)
 	if err := n.apply(strings.NewReplacer(oldNew...).Replace(read(t, manifests, "locks.yaml"))); err != nil {
@@ -206,7 +206,7 @@ func (n namespace) mountBehind(handle func(w http.ResponseWriter, r *http.Reques
 	return m
 }
 
-func (m mount) write(t *testing.T, name, text string) {
+func (m mount) write(t testing.TB, name, text string) {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(m.dir, name), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -218,7 +218,7 @@ func (m mount) environment() kube.Environment {
 	return kube.Environment{Host: host, Port: port, Dir: m.dir}
 }
 
-func (m mount) witness(t *testing.T) distlock.Witness {
+func (m mount) witness(t testing.TB) distlock.Witness {
 	t.Helper()
 	if m.client == ownClient {
 		return m.configure(t, distlock.Config{}).Witness
@@ -230,7 +230,7 @@ func (m mount) witness(t *testing.T) distlock.Witness {
 	return w
 }
 
-func read(t *testing.T, path ...string) string {
+func read(t testing.TB, path ...string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(path...))
 	if err != nil {
@@ -239,7 +239,7 @@ func read(t *testing.T, path ...string) string {
 	return strings.TrimSpace(string(text))
 }
 
-func eventually(t *testing.T, limit time.Duration, try func() error) {
+func eventually(t testing.TB, limit time.Duration, try func() error) {
 	t.Helper()
 	for end := time.Now().Add(limit); ; time.Sleep(50 * time.Millisecond) {
 		err := try()

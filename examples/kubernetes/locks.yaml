@@ -1,5 +1,5 @@
-# Everything incluster.Configure needs. Replace "shop" with your DISTLOCK_GROUP. The first pod
-# creates the Lease.
+# Everything incluster.Configure needs. Replace "shop" with your DISTLOCK_GROUP. The pods create
+# the Leases.
 #
 # If your pods already run the library, add the Service's selector label to them before applying
 # this file. Otherwise new pods won't see them and could start a second cluster.
@@ -26,7 +26,8 @@ rules:
     verbs: [get, patch]
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
-    # Each of these stores about 100 detached locks or cooldowns of over a minute. Add more if you need them.
+    # Each page stores about 130 detached locks or cooldowns of over 30 s. For more, continue the
+    # numbers. If DISTLOCK_GROUP has over 53 characters, a warning at startup tells you their name.
     resourceNames: [
       shop.locks-1, shop.locks-2, shop.locks-3, shop.locks-4, shop.locks-5, shop.locks-6,
       shop.locks-7, shop.locks-8, shop.locks-9, shop.locks-10, shop.locks-11, shop.locks-12,

@@ -12,6 +12,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // ErrNoServer means that the environment does not name an API server.
@@ -67,7 +70,7 @@ func OpenAccount(e Environment) (Account, error) {
 	if err != nil {
 		return Account{}, fmt.Errorf("kubewitness: %w", err)
 	}
-	return Account{URL: server.String(), Transport: bearer{tokenFile, transport}, Namespace: namespace, claims: claimsOf(token)}, nil
+	return Account{URL: server.String(), Transport: dated{bearer{tokenFile, transport}}, Namespace: namespace, claims: claimsOf(token)}, nil
 }
 
 // claims identifies the pod and node that a kubelet-issued token is bound to.
@@ -123,4 +126,19 @@ func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.Header.Set("Authorization", "Bearer "+token)
 	return b.next.RoundTrip(r)
+}
+
+// dated is an http.RoundTripper that reports the API server's time to the witness's caller. It sits
+// below both clients, because client-go doesn't return a response's headers.
+type dated struct{ next http.RoundTripper }
+
+func (d dated) RoundTrip(r *http.Request) (*http.Response, error) {
+	response, err := d.next.RoundTrip(r)
+	if err != nil {
+		return nil, err
+	}
+	if date, err := http.ParseTime(response.Header.Get("Date")); err == nil {
+		base.ReportTime(r.Context(), date, time.Second)
+	}
+	return response, nil
 }

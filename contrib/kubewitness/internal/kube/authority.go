@@ -18,9 +18,21 @@ import (
 type caTransport struct {
 	file string
 
-	mu        sync.Mutex      // guards ca and transport
+	mu        sync.Mutex      // guards the fields below
 	ca        string          // the file's last valid contents
 	transport *http.Transport // trusts ca
+	pages     *http.Transport // the same, for the calls for pages
+}
+
+// pageCalls is how many calls for pages the leader makes simultaneously.
+const pageCalls = 10
+
+// forPages returns a copy of transport that keeps a connection for each concurrent call. The pages
+// have their own connections, so that heartbeats never have to get through that many broken ones.
+func forPages(transport *http.Transport) *http.Transport {
+	pages := transport.Clone()
+	pages.MaxIdleConnsPerHost = pageCalls
+	return pages
 }
 
 // newCATransport returns a transport for file, whose current contents are ca.
@@ -29,7 +41,7 @@ func newCATransport(file, ca string) (*caTransport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
-	return &caTransport{file: file, ca: ca, transport: transport}, nil
+	return &caTransport{file: file, ca: ca, transport: transport, pages: forPages(transport)}, nil
 }
 
 // trusting returns a transport that trusts ca, with the same proxy settings and timeouts as
@@ -63,10 +75,16 @@ func trusting(ca string) (*http.Transport, error) {
 func (c *caTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	c.mu.Lock()
 	fileErr := c.reload()
-	transport := c.transport
+	transport, isPage := c.transport, isForPage(r.Context())
+	if isPage {
+		transport = c.pages
+	}
 	c.mu.Unlock()
 
 	response, err := transport.RoundTrip(r)
+	if err != nil && isPage { // the other connections may lead to the same dead server
+		transport.CloseIdleConnections()
+	}
 	var untrusted *tls.CertificateVerificationError
 	if fileErr != nil && errors.As(err, &untrusted) {
 		return nil, fmt.Errorf("%w; the CA may have changed, but its file is not usable: %w", err, fileErr)
@@ -88,8 +106,9 @@ func (c *caTransport) reload() error {
 		return fmt.Errorf("%s: %w", c.file, err)
 	}
 	c.transport.CloseIdleConnections()
+	c.pages.CloseIdleConnections()
 	c.ca = ca
-	c.transport = transport
+	c.transport, c.pages = transport, forPages(transport)
 	return nil
 }
 

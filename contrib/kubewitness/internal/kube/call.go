@@ -34,12 +34,13 @@ func statusOf(err error) *StatusError {
 type object struct {
 	kind, resource, name string
 	rights               string // the RBAC rules that the call needs, for error messages
+	isPage               bool
 }
 
 func leaseOf(group string) object {
 	name := leaseName(group)
 	rights := fmt.Sprintf("create on leases in coordination.k8s.io, plus get and patch on the Lease %q", name)
-	return object{kind: "Lease", resource: "leases", name: name, rights: rights}
+	return object{kind: "Lease", resource: "leases", name: name, rights: rights, isPage: pageName.MatchString(group)}
 }
 
 // call tracks one client call. A call may send several requests, because the client retries after a
@@ -53,11 +54,19 @@ type call struct {
 // begin starts a call. Requests made with the returned context update the call's counters.
 func begin(ctx context.Context, verb string, target object) (context.Context, *call) {
 	c := &call{object: target, verb: verb}
+	if target.isPage {
+		ctx = context.WithValue(ctx, pageKey{}, true)
+	}
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		WroteHeaders:         func() { c.sent.Add(1) },
 		GotFirstResponseByte: func() { c.answered.Add(1) },
 	}), c
 }
+
+type pageKey struct{}
+
+// isForPage reports whether ctx belongs to a call for a page.
+func isForPage(ctx context.Context) bool { return ctx.Value(pageKey{}) != nil }
 
 // outcome converts the result of a write into Swap's results. A conflict only proves that the swap
 // failed if we sent a single request, because a retry may conflict with its own first attempt.

@@ -11,8 +11,6 @@ import (
 	"net/url"
 	"strconv"
 	"time"
-
-	"github.com/godistlock/distlock/internal/base"
 )
 
 // Both the built-in client and client-go identify themselves to the API server with these names.
@@ -118,9 +116,6 @@ func (c client) send(ctx context.Context, r request) (answer, error) {
 		return answer{}, fmt.Errorf("%s: %w", c.account.URL, err)
 	}
 	defer response.Body.Close()
-	if date, err := http.ParseTime(response.Header.Get("Date")); err == nil {
-		base.ReportTime(ctx, date, time.Second)
-	}
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxResponse+1))
 	if err != nil {
 		return answer{}, fmt.Errorf("reading the response: %w", err)

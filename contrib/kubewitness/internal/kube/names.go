@@ -3,15 +3,23 @@ package kube
 import (
 	"crypto/sha256"
 	"fmt"
+	"regexp"
 	"strings"
 )
 
 const maxGroup = 64 // maximum length of Config.Group, in bytes
 
+// pageName matches the name of a page of long locks, and splits it into the group and the rest.
+var pageName = regexp.MustCompile(`(?s)^(.+)(\.locks-[0-9]+)$`)
+
 // leaseName returns the name of group's Lease. That is group itself if it's a valid Kubernetes
 // name, and otherwise a sanitized form with a hash. The latter is always longer than any
-// Config.Group, so two groups never share a Lease.
+// Config.Group, so two groups never share a Lease. A page's Lease is named after its group's, so
+// that one replacement adapts all the names in a Role.
 func leaseName(group string) string {
+	if m := pageName.FindStringSubmatch(group); m != nil && len(group) <= maxGroup {
+		return leaseName(m[1]) + m[2]
+	}
 	if len(group) <= maxGroup && isSubdomain(group) {
 		return group
 	}
