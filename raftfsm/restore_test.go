@@ -25,7 +25,8 @@ func inGracePeriodOf(format uint64, sessions int) (*FSM, func(...Command) *Resul
 	f := New()
 	apply := func(commands ...Command) *Result { return submitIn(format, f, commands...) }
 	commands := openMachineEntry(sessions).Commands
-	commands[1] = ConfirmFounder{Cluster: id("C"), Server: id("s"), Clock: 1000} // above the reports' tokens
+	// The clock is above the reports' tokens.
+	commands[1] = ConfirmFounder{Cluster: id("C"), Server: id("s"), Clock: 1000}
 	commands[0] = InitCluster{Cluster: id("C"), Expect: 1, Voters: 1, TTL: 10_000, GracePeriod: true}
 	apply(commands...)
 	return f, apply

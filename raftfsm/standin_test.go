@@ -247,7 +247,8 @@ func TestMergeProlongsAnExtendedStandIn(t *testing.T) {
 	l := report("k", wire.Exclusive, 7, 10)
 	l.Cooldown = 20
 	apply(restoring(l), EndGracePeriod{Term: 1}, Extend{Handle: oldHandle(7), Time: 30})
-	res := apply(merging(reportCooldown("k", wire.Exclusive, 7, 90))) // the other cluster saw it expire
+	// The other cluster saw it expire.
+	res := apply(merging(reportCooldown("k", wire.Exclusive, 7, 90)))
 	if got, _ := f.View().Outlasting(7); got.Check != l.Check || got.Lasts() != 90 || len(res.Armed) != 1 || res.Armed[0].Left != 70 {
 		t.Errorf("got %+v and the timers %+v, want the same handle, and 70 ms before its cooldown", got, res.Armed)
 	}

@@ -33,7 +33,7 @@
 //	  resources: [pods]
 //	  verbs: [get] # only for the Platform
 //
-// The numbered Leases are pages. Each stores about 130 detached locks or cooldowns that last over
+// The numbered Leases are pages. Each stores about 100 detached locks or cooldowns that last over
 // 30 seconds, and is created on first use. Number them from 1 without a gap. Once they are full,
 // further such locks fail with [distlock.ErrLimit]. If the Role has none, the cluster can hold only
 // about 15 such locks, and each process logs a warning at startup.

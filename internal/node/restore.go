@@ -41,8 +41,8 @@ func (n *Node) hasOldLeader() bool {
 	return !n.IsLeader() && conn != nil && conn.PeerRevision() < wire.PagesRevision
 }
 
-// knowsOldMember reports whether a process can't read the log format of stand-ins. A dead one counts
-// too, because it may be about to restart.
+// knowsOldMember reports whether a process can't read the log format of stand-ins. A dead one
+// counts too, because it may be about to restart.
 func (n *Node) knowsOldMember() bool {
 	return slices.ContainsFunc(n.Peers.Gossip.Members(), func(m gossip.Member) bool { return m.Format < raftfsm.StandInVersion })
 }

@@ -201,8 +201,9 @@ func TestReformEndsTheWaitForTheBoundOfTheRelease(t *testing.T) {
 		}
 
 		waited := make(chan answer, 1)
-		go func() { waited <- m.try("lock", "key=waiting&detached=1h") }() // ends with the process at the latest
-		m.rival("key=free&detached=1h")                                    // gives the waiter a second
+		// The call ends with the process at the latest.
+		go func() { waited <- m.try("lock", "key=waiting&detached=1h") }()
+		m.rival("key=free&detached=1h") // gives the waiter a second
 		m.call("reform", "", nil)
 		if a := <-waited; a.status != http.StatusOK {
 			t.Errorf("after Reform, the waiter got %s, want a grant", a.body)

@@ -77,10 +77,10 @@ func TestVirtualOneExtensionDoesNotRestartAtATakeover(t *testing.T) {
 		m := o.all[0]
 		end := time.Now().Add(time.Hour)
 		o.Succeeds(o.lock(m, "k", distlock.Detached(20*time.Second)).Extend(o.Until(time.Second), time.Hour))
-		time.Sleep(20 * time.Minute)
+		time.Sleep(4 * time.Minute)
 		o.crashAndRestart(m)
 		o.awaitGrants(m)
-		if late := o.lateBy(m, "k", end); late > 6*time.Minute {
+		if late := o.lateBy(m, "k", end); late > time.Minute {
 			o.Errorf("the key is free %v after its expiry", late)
 		}
 	})
@@ -150,7 +150,8 @@ func TestVirtualShortLocksNeedNoWitnessAfterALeaderChange(t *testing.T) {
 				w.Within(time.Minute, "all votes", func() bool { return w.VoterCount() == 3 })
 				time.Sleep(2 * time.Minute)
 				o.all = w.LeaderFirst()
-				o.Unlock(o.lock(o.all[1], "k", distlock.Detached(shortExpiry))) // the first one waits for a write
+				// The first one waits for a write.
+				o.Unlock(o.lock(o.all[1], "k", distlock.Detached(shortExpiry)))
 				o.cutWitness(true)
 				o.all[0].Crash()
 				o.Unlock(o.lock(o.all[1], "ordinary"))
@@ -165,7 +166,8 @@ func TestVirtualAnExtensionWithALongCooldownIsRecorded(t *testing.T) {
 	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
 		m := o.all[0]
 		l := o.lock(m, "k", distlock.Detached(5*time.Second), distlock.Cooldown(longExpiry))
-		o.Unlock(o.lock(m, "other", distlock.Detached(shortExpiry))) // so that a short extension needs no call
+		// After this lock, a short extension needs no call.
+		o.Unlock(o.lock(m, "other", distlock.Detached(shortExpiry)))
 		end := time.Now().Add(shortExpiry + longExpiry)
 		o.Succeeds(m.Cluster().Extend(o.Until(time.Second), l.Handle(), shortExpiry))
 		o.crashAndRestart(m)

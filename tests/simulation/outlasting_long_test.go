@@ -39,8 +39,8 @@ func TestLongTheWitnessHoldsAHundredThousandLocks(t *testing.T) {
 	})
 }
 
-// Callers lock, extend and unlock while leaders change, and the witness applies writes late or loses
-// their replies. Then all processes crash.
+// Callers lock, extend and unlock while leaders change, and the witness applies writes late or
+// loses their replies. Then all processes crash.
 func TestLongNoAcknowledgedExpiryIsLost(t *testing.T) {
 	world.Run(t, 4, func(w *world.World) {
 		store := newPagedStore()

@@ -175,6 +175,7 @@ func TestVirtualRenewalsNeedNoWrite(t *testing.T) {
 			time.Sleep(time.Minute)
 			return store.writes.Load() - before
 		}
+		time.Sleep(time.Minute)
 		renewAll()
 		for round := range 7 {
 			if round == 5 {
@@ -442,7 +443,8 @@ func TestVirtualARestoredLockKeepsItsNature(t *testing.T) {
 		}
 
 		o.crashAndRestart(o.all...)
-		adopted, err := m.Cluster().Adopt(o.Until(time.Minute), old.Handle()) // waits for the grace period
+		// Adopt waits for the grace period.
+		adopted, err := m.Cluster().Adopt(o.Until(time.Minute), old.Handle())
 		o.Succeeds(err)
 		if adopted.Fence() <= old.Fence() {
 			o.Errorf("the adopted lock has the token %v, want one above %v", adopted.Fence(), old.Fence())

@@ -154,7 +154,8 @@ func TestVirtualADetachedLockTakesTwoCommitsAndNoCall(t *testing.T) {
 	}
 }
 
-// The calls wait while their keys are granted, but no work runs. The longer outage ends all sessions.
+// The calls wait while their keys are granted, but no work runs. The longer outage ends all
+// sessions.
 func TestVirtualAWitnessOutageStartsNoCooldown(t *testing.T) {
 	for name, c := range map[string]struct {
 		outage time.Duration

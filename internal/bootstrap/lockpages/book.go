@@ -23,9 +23,11 @@ const (
 	// renewalMargin is added to a renewed lock's stored duration, in ms. The leader sees each renewal
 	// with a different delay, which must not look like a longer duration.
 	renewalMargin = 1000
-	// maxSpare is by how much a renewed lock's stored duration may exceed its remaining time. Any
-	// extension may be the last one, and the next cluster would then prolong the lock by that much.
-	maxSpare = 5 * time.Minute
+	// A renewed lock's stored duration exceeds its remaining time by some spare. Any extension may be
+	// the last one, and the next cluster would then prolong the lock by that much. The spare is
+	// therefore limited to spareRenewals times the interval between renewals, within these bounds.
+	spareRenewals      = 3
+	minSpare, maxSpare = 10 * time.Second, 5*time.Minute - sweepInterval
 )
 
 // A book is what a leader wants the pages to contain.
@@ -80,6 +82,7 @@ type entry struct {
 	seen time.Time // when the lock's times were current
 	// renewal is the duration that is stored while the lock is being renewed, in ms, and otherwise 0.
 	renewal int64
+	spare   time.Duration // by how much renewal may exceed the remaining time
 
 	size  int
 	page  *page  // nil while the entry is homeless
@@ -165,6 +168,8 @@ func (b *book) put(l raftfsm.Outlasting, now time.Time) *entry {
 	isRenewed := isRearmed && e.Armed != 0 && l.Armed != 0 && !l.IsCooldown()
 	isCovered := isRenewed && isSameKind && l.Left <= e.renewal
 	l.Holder, l.Since = e.Holder, e.Since // the state forgets the holder with its session
+	// One early renewal doesn't set the pace.
+	e.spare = min(max(minSpare, spareRenewals*now.Sub(e.seen), e.spare/2), maxSpare)
 	e.Outlasting, e.seen = l, now
 	if isCovered && e.renewal <= 2*(l.Left+renewalMargin) {
 		return e
@@ -219,10 +224,10 @@ func (p *page) drop(e *entry) {
 }
 
 // trimRenewals stores the true expiry of each renewed lock whose stored duration exceeds its
-// remaining time by at least spare.
-func (b *book) trimRenewals(spare time.Duration, now time.Time) {
+// remaining time by its spare, or by limit if that is less.
+func (b *book) trimRenewals(limit time.Duration, now time.Time) {
 	for _, e := range b.entries {
-		if e.renewal > 0 && !e.hasEnded && millis(e.renewal-e.Left)+now.Sub(e.seen) >= spare {
+		if e.renewal > 0 && !e.hasEnded && millis(e.renewal-e.Left)+now.Sub(e.seen) >= min(e.spare, limit) {
 			e.renewal = 0
 			e.touch(false)
 		}
@@ -233,7 +238,7 @@ func (b *book) trimRenewals(spare time.Duration, now time.Time) {
 func (b *book) keepRenewals(held []wire.Restored) {
 	for _, l := range held {
 		if e := b.live(l.Fence); e != nil && !e.isStored() && !e.isHeld() && !e.IsCooldown() && l.Left >= e.Left {
-			e.renewal = l.Left
+			e.renewal, e.spare = l.Left, maxSpare
 			e.touch(true)
 		}
 	}

@@ -120,15 +120,18 @@ func TestAWriteOnlyStoresTheChangesBeforeIt(t *testing.T) {
 
 func TestALockThatIsNoLongerRenewedGetsItsTrueExpiry(t *testing.T) {
 	b, p, e := bookWith(detached(1, 1, time.Hour))
-	b.put(detached(1, 2, time.Hour), began)
+	const interval = time.Minute
+	const spare = spareRenewals * interval
+	renewed := began.Add(interval)
+	b.put(detached(1, 2, time.Hour), renewed)
 	b.markSaved(p, p.changed)
-	if b.trimRenewals(maxSpare, began.Add(maxSpare/2)); writeFor(e) != noWrite {
+	if b.trimRenewals(maxSpare, renewed.Add(2*interval)); writeFor(e) != noWrite {
 		t.Errorf("soon after a renewal: got %s, want %s", writeFor(e), noWrite)
 	}
-	now := began.Add(maxSpare)
+	now := renewed.Add(spare)
 	b.trimRenewals(maxSpare, now)
-	if timed := p.content(now).Timed; writeFor(e) != background || len(timed) != 1 || millis(timed[0].Left) != time.Hour-maxSpare {
-		t.Errorf("got %s of %+v, want %s of %v", writeFor(e), timed, background, time.Hour-maxSpare)
+	if timed := p.content(now).Timed; writeFor(e) != background || len(timed) != 1 || millis(timed[0].Left) != time.Hour-spare {
+		t.Errorf("got %s of %+v, want %s of %v", writeFor(e), timed, background, time.Hour-spare)
 	}
 	if b.put(detached(1, 3, time.Hour), now); writeFor(e) != awaited {
 		t.Errorf("after the next renewal: got %s, want %s", writeFor(e), awaited)

@@ -80,7 +80,7 @@ func New(term *leader.Term, w Witness, group string, logger *slog.Logger) *Keepe
 func (k *Keeper) Term() *leader.Term { return k.term }
 
 // sweepInterval is how often the Keeper looks for locks that are no longer being renewed.
-const sweepInterval = maxSpare / 10
+const sweepInterval = 10 * time.Second
 
 // Run restores the earlier cluster's locks if there are any, and then keeps the pages up to date.
 // It returns when ctx is done.
@@ -97,7 +97,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		case <-k.news: // collect changes for a moment, because each view slows down the next entry
 			_ = base.Sleep(ctx, base.PollInterval, k.work)
 		case now := <-sweep.C:
-			k.locked(func() { k.book.trimRenewals(maxSpare-sweepInterval, now) })
+			k.locked(func() { k.book.trimRenewals(maxSpare, now) })
 		case <-ctx.Done():
 		}
 	}
@@ -123,7 +123,8 @@ func (k *Keeper) placeLocked() {
 	b := k.book
 	all := b.waiting()
 	r, now := &k.record, time.Now()
-	if r.hasOldMember { // it only restores the locks in the record, and would choose the longest itself
+	// v1.0.0-rc.8 only restores the locks in the record, and would choose the longest itself.
+	if r.hasOldMember {
 		slices.SortStableFunc(all, func(a, b *entry) int { return cmp.Compare(b.lasts(), a.lasts()) })
 	}
 	if k.isEnding || r.hasOldMember || r.areLocksRare(now) {

@@ -10,8 +10,8 @@ import (
 // RefusalsFor is how long a finding stays after the last refused lock.
 const RefusalsFor = 10 * time.Minute
 
-// UnknownHolders is the only name in Overview.Gone if the cluster is waiting for detached locks that
-// it doesn't know. An operator confirms with it that the work under those locks has stopped.
+// UnknownHolders is the only name in Overview.Gone if the cluster is waiting for detached locks
+// that it doesn't know. An operator confirms with it that the work under those locks has stopped.
 const UnknownHolders = "unknown-holders"
 
 // offerToGiveUp lets an operator end the wait for unknown locks. Missing processes come first.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -61,21 +62,23 @@ var onTimers = swarmFocus{
 
 // handTimerOver checks that a timer set by Detached or Cluster.Extend expires neither early nor
 // late across a leadership transfer. The call is made on the leader, so that it returns at the
-// moment of the commit.
+// moment of the commit. A long lock would wait for the witness after that, and so would the first
+// short one.
 func (s *Swarm) handTimerOver(step swarmStep) {
 	const slowFor = 2 * time.Second
 	lasts, handOverAfter := 5*time.Second, slowFor
 	leaders, followers := Split(s.beginEvent(step), Leads)
 	leader, key := leaders[0], s.work.FreshKey()
 	delay := 50*time.Millisecond + world.RandomDuration(step.rng, 100*time.Millisecond)
-	s.disturbLinks(slowFor, func(_, _ *world.Replica, state *linkState) { state.delay += delay })
 	request := LockRequest{Keys: Only(key), wait: world.ServedWithin, detached: world.OneOf(step.rng, lasts, lasts, lasts/2, time.Hour)}
 	if world.OneIn(step.rng, 3) {
 		// The leader also checkpoints each timer at every eighth of its duration, so only a long timer
 		// can lose more than timerSlack of progress in a transfer.
-		lasts, handOverAfter = 32*time.Second, timerSlack+time.Second
+		lasts, handOverAfter = wire.ShortLimit, timerSlack+time.Second
 		request.detached = lasts
 	}
+	s.World.Unlock(s.mustLock(leader, LockRequest{Keys: Only(s.work.FreshKey()), wait: world.ServedWithin, detached: lasts}))
+	s.disturbLinks(slowFor, func(_, _ *world.Replica, state *linkState) { state.delay += delay })
 	lock := s.mustLock(leader, request)
 	if request.detached != lasts {
 		s.noteExpiry(lasts)
