@@ -30,18 +30,26 @@ func (m *Manager) lastsFor(r *Request) time.Duration {
 func (m *Manager) needsRecordLocked(d time.Duration) bool {
 	t := &m.terms
 	switch {
-	case d <= m.ttl(): // the grace period covers it
+	case d <= min(m.ttl(), wire.ShortLimit): // covered by the grace period, or by a clean shutdown
 		return false
 	case !t.isKnown:
 		return true
 	case t.Retention != wire.InWitness:
 		return false
 	}
-	asked, isCovered := t.covered[wholeSeconds(d)]
+	asked, isCovered := t.coverFor(d)
 	return !isCovered || m.cfg.Clock.Now()-asked >= wire.CoveredFor
 }
 
-func wholeSeconds(d time.Duration) time.Duration { return (d + time.Second - 1).Truncate(time.Second) }
+// coverFor returns when the Manager last asked for a reply that covers locks of duration d.
+func (t *terms) coverFor(d time.Duration) (latest time.Duration, isCovered bool) {
+	for upTo, asked := range t.covered {
+		if upTo >= d {
+			latest, isCovered = max(latest, asked), true
+		}
+	}
+	return latest, isCovered
+}
 
 // A recording is one call that waits for the witness.
 type recording struct {
@@ -63,7 +71,7 @@ func (m *Manager) beginRecordLocked(call wire.RecordCall) *recording {
 		return r
 	}
 	t := &m.terms
-	asked, isCovered := t.covered[wholeSeconds(call.Lasts)]
+	asked, isCovered := t.coverFor(call.Lasts)
 	if isCovered && r.asked-max(asked, t.renewedCover) >= renewCoverAfter && m.ctx.Err() == nil {
 		t.renewedCover = r.asked
 		m.cfg.Spawner.GoIn(&m.wg, func() { // exits when the call times out

@@ -218,3 +218,17 @@ func TestVirtualManyDetachedLocksAllowACleanShutdown(t *testing.T) {
 		}
 	})
 }
+
+func TestVirtualAShortLockCoversShorterOnesDuringAWitnessOutage(t *testing.T) {
+	withOutlasting(t, 3, distlocktest.NewWitness(), func(o outlasting) {
+		m := o.all[1]
+		o.Unlock(o.lock(m, "k", distlock.Detached(shortExpiry)))
+		o.cutWitness(true)
+		defer o.cutWitness(false)
+		time.Sleep(world.AMoment)
+		_, err := m.Cluster().Lock(o.Until(time.Second), "long", distlock.Cooldown(time.Hour))
+		o.WantFailure("Lock", err, "the witness has not recorded it yet")
+		_, err = m.Cluster().Lock(o.Until(time.Second), "k", distlock.Cooldown(5*time.Second))
+		o.Succeeds(err)
+	})
+}

@@ -470,3 +470,59 @@ func TestVirtualAStoredCooldownGrowsWithTheSessionTTL(t *testing.T) {
 		o.wantLockedUntil(end, next, "k")
 	})
 }
+
+// A clean shutdown spares the next cluster its grace period, however long that would be.
+func TestVirtualALockWithinALongSessionTTLOutlastsACleanShutdown(t *testing.T) {
+	const expiry = 45 * time.Second
+	withPages(t, 1, func(o outlasting, store *pagedStore) {
+		m := o.all[0]
+		m.Config.SessionTTL = time.Minute
+		o.restartGracefully(m)
+		store.allow(0)
+		var locks []*distlock.Lock
+		for i := range moreThanNamed {
+			l, err := m.Cluster().Lock(o.Until(time.Minute), fmt.Sprint("order/", i), distlock.Detached(expiry))
+			if !errors.Is(err, distlock.ErrLimit) {
+				o.Succeeds(err)
+				locks = append(locks, l)
+			}
+		}
+		o.restartGracefully(m)
+		o.wantExactly(m, locks)
+	})
+}
+
+// The first page only has locks that expire during the downtime, and a later one keeps it counted.
+func TestVirtualExpiredLocksStayExpiredAtTheNextRestart(t *testing.T) {
+	withPages(t, 1, func(o outlasting, _ *pagedStore) {
+		m := o.all[0]
+		for i := range severalPages / 2 {
+			o.lock(m, fmt.Sprint("order/held/", i), distlock.Cooldown(time.Hour))
+		}
+		locks := o.lockMany(m, moreThanNamed, 24*time.Hour)
+		m.Crash()
+		time.Sleep(2 * time.Hour)
+		m.Start()
+		o.wantExactly(m, locks)
+		o.restartGracefully(m)
+		o.wantExactly(m, locks)
+	})
+}
+
+func TestVirtualOnlyALockAsksForARefusedPageAgain(t *testing.T) {
+	withPages(t, 1, func(o outlasting, store *pagedStore) {
+		lock := func() error {
+			_, err := o.all[0].Cluster().LockAll(o.Until(time.Second), tooLargeForTheRecord("k"), distlock.Detached(time.Hour))
+			return err
+		}
+		store.allow(0)
+		o.WantFailure("LockAll", lock(), "DataDir", distlock.ErrLimit)
+		before := store.loads.Load()
+		time.Sleep(5 * time.Minute)
+		if n := store.loads.Load() - before; n > 0 {
+			o.Errorf("an idle leader has asked for a refused page %d times", n)
+		}
+		store.allow(1)
+		o.Succeeds(lock())
+	})
+}

@@ -73,6 +73,9 @@ type loadedPage struct {
 	copies    []wire.Restored
 	version   string
 	isMissing bool
+	// hasLocks includes expired ones. They must be erased, because a held lock's time would start
+	// again at the next failure.
+	hasLocks bool
 }
 
 // inherit waits for the first heartbeat, restores the earlier cluster's locks, and opens the book.
@@ -153,7 +156,7 @@ func (k *Keeper) loadAll(ctx context.Context, d witness.Detached) ([]loadedPage,
 			for n := int(last.Add(1)); n <= d.Pages && ctx.Err() == nil; n = int(last.Add(1)) {
 				_ = k.retry(ctx, func() error { // only fails if ctx is done
 					content, version, err := k.witness.LoadPage(ctx, n)
-					pages[n] = loadedPage{version: version, isMissing: content.Series != d.Series}
+					pages[n] = loadedPage{version: version, isMissing: content.Series != d.Series, hasLocks: len(content.Held)+len(content.Timed) > 0}
 					if !pages[n].isMissing {
 						pages[n].copies = content.Locks(time.Since(k.record.zero), idle)
 					}
@@ -241,7 +244,7 @@ func (k *Keeper) open(d witness.Detached, loaded []loadedPage) {
 		p := k.book.pages[n]
 		p.version = l.version
 		k.loadLocked(p, l.copies)
-		if l.isMissing {
+		if l.isMissing || l.hasLocks {
 			p.changed++
 		}
 	}

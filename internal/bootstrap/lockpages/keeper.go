@@ -122,6 +122,9 @@ func (k *Keeper) step(ctx context.Context) {
 func (k *Keeper) placeLocked() {
 	b := k.book
 	all := b.waiting()
+	if len(all) == 0 && k.calls.refusal != nil { // don't ask again until a lock needs the page
+		k.calls.wantsPage = false
+	}
 	r, now := &k.record, time.Now()
 	// v1.0.0-rc.8 only restores the locks in the record, and would choose the longest itself.
 	if r.hasOldMember {

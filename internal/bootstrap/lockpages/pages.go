@@ -45,7 +45,10 @@ type calls struct {
 }
 
 // isAtLimit reports whether b can't get another page.
-func (c *calls) isAtLimit(b *book) bool { return c.refusal != nil || len(b.pages) > witness.MaxPages }
+func (c *calls) isAtLimit(b *book) bool { return c.isRefused() || len(b.pages) > witness.MaxPages }
+
+// isRefused reports whether the store has recently refused another page.
+func (c *calls) isRefused() bool { return c.refusal != nil && time.Since(c.refusedAt) < refusedFor }
 
 // startCallsLocked starts as many calls as the limits allow. Callers come first.
 func (k *Keeper) startCallsLocked(ctx context.Context) {
@@ -71,7 +74,7 @@ func (k *Keeper) startCallsLocked(ctx context.Context) {
 		}
 	}
 	mayGrow := !c.isGrowing && len(pages) < witness.MaxPages && k.book.pages[len(pages)].exists
-	if c.wantsPage && mayGrow && (c.refusal == nil || time.Since(c.refusedAt) >= refusedFor) {
+	if c.wantsPage && mayGrow && !c.isRefused() {
 		c.isGrowing = true
 		k.term.Go(func() { k.grow(ctx, len(pages)+1) }) // exits when ctx is done
 	}
