@@ -43,7 +43,7 @@ Options:
 Combine -n and --at-least to run COMMAND once when several machines share a crontab entry. Pick a
 duration longer than their clock skew and several seconds shorter than the interval, because KEY
 may stay locked for an extra SessionTTL/5, or an extra 2*SessionTTL if distlock is killed.
-A takeover while COMMAND runs can keep KEY locked for about half a minute longer.
+A takeover while COMMAND runs can keep KEY locked for up to a minute longer.
 --at-least needs a cluster with a witness or a data directory, and so does a --kill-after of over
 90% of SessionTTL. Other clusters refuse them with exit code 78, and a full witness with 75.
 

@@ -22,6 +22,8 @@ type GraceStatus struct {
 	Grants bool
 	Reason string    // why it isn't granting yet, for operators; "" once it is
 	End    time.Time // when it will start granting; zero if unknown
+	// LacksPage means that it waits for an operator, because the witness has lost a page.
+	LacksPage bool
 }
 
 // grantsReport caches the leader's latest response to wire.CallGrace.
@@ -123,9 +125,9 @@ func (gr *Grace) HandleGrace(ctx context.Context, term *leader.Term, body []byte
 func (gr *Grace) awaitStatus(ctx context.Context, term *leader.Term, hold bool) GraceStatus {
 	ctx, cancel := context.WithTimeout(ctx, callEvery)
 	defer cancel()
-	for first := statusOf(term); ; {
+	for first := gr.statusOf(term); ; {
 		changed := gr.host.Changed()
-		status := statusOf(term)
+		status := gr.statusOf(term)
 		isNews := status.Grants || !status.End.Equal(first.End)
 		if !hold || isNews || ctx.Err() != nil {
 			return status
@@ -137,11 +139,11 @@ func (gr *Grace) awaitStatus(ctx context.Context, term *leader.Term, hold bool) 
 	}
 }
 
-func statusOf(term *leader.Term) GraceStatus {
+func (gr *Grace) statusOf(term *leader.Term) GraceStatus {
 	if !term.View().InGracePeriod() {
 		return GraceStatus{Grants: true}
 	}
-	status := GraceStatus{Reason: term.GraceText()}
+	status := GraceStatus{Reason: term.GraceText(), LacksPage: gr.witness.MissingPage(term) != nil}
 	if d := term.Delay.Load(); d != nil {
 		status.End = d.End
 	}
@@ -151,10 +153,11 @@ func statusOf(term *leader.Term) GraceStatus {
 // encode encodes End as a duration from now, so that the two clocks don't have to agree.
 func (s GraceStatus) encode(now time.Time) []byte {
 	w := wire.NewWriter()
-	w.Array(3)
+	w.Array(4)
 	w.String(s.Reason)
 	w.Bool(!s.End.IsZero())
 	wire.EncodeTTL(w, max(0, min(s.End.Sub(now), wire.MaxHeldFor)))
+	w.Bool(s.LacksPage)
 	return w.Bytes()
 }
 
@@ -166,6 +169,7 @@ func decodeGraceStatus(body []byte, now time.Time) (GraceStatus, error) {
 	if known, left := r.Bool(), wire.DecodeTTL(r); known {
 		s.End = now.Add(left)
 	}
+	s.LacksPage = f.More() && r.Bool()
 	f.End()
 	return s, r.End()
 }

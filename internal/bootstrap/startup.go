@@ -84,7 +84,8 @@ func (s *Startup) decide(facts rules.Startup) rules.StartupVerdict {
 // measures those.
 func (s *Startup) gather() (rules.Startup, witness.ObservedRecord) {
 	facts := rules.Startup{HasLeader: s.peers.EverConnected() && s.contact.LeaderLostAt().IsZero()}
-	facts.AwaitsGraceEnd = s.grace.Status().End.After(time.Now())
+	grace := s.grace.Status()
+	facts.AwaitsGraceEnd, facts.LacksPage = grace.End.After(time.Now()), grace.LacksPage
 	if !s.witness.IsConfigured() {
 		return facts, witness.ObservedRecord{}
 	}

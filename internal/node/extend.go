@@ -26,7 +26,7 @@ func (n *Node) Extend(ctx context.Context, h wire.Handle, d time.Duration) (cool
 		return wire.DecodeExtendReply(reply)
 	})
 	if err != nil {
-		return 0, err
+		return 0, n.withGraceReason(err)
 	}
 	return time.Duration(answer.Cooldown) * time.Millisecond, extendError(answer)
 }

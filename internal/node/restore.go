@@ -150,7 +150,15 @@ func (n *Node) AwaitGrants(ctx context.Context) (waited bool, _ error) {
 		return false, nil
 	}
 	if !pollUntil(ctx, grants) {
-		return true, fmt.Errorf("%w (%s)", ctx.Err(), n.Grace.Status().Reason)
+		return true, n.withGraceReason(ctx.Err())
 	}
 	return true, nil
+}
+
+// withGraceReason adds to err, which may be nil, why the cluster grants no locks yet.
+func (n *Node) withGraceReason(err error) error {
+	if status := n.Grace.Status(); err != nil && !status.Grants {
+		return fmt.Errorf("%w (%s)", err, status.Reason)
+	}
+	return err
 }

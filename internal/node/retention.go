@@ -92,7 +92,8 @@ func (n *Node) Record(ctx context.Context, call wire.RecordCall) (wire.RecordRep
 
 // AwaitRecord is like Record, but retries until ctx is done.
 func (n *Node) AwaitRecord(ctx context.Context, call wire.RecordCall) (wire.RecordReply, error) {
-	return peers.RetryRead(ctx, n.Peers, func() (wire.RecordReply, error) { return n.Record(ctx, call) })
+	reply, err := peers.RetryRead(ctx, n.Peers, func() (wire.RecordReply, error) { return n.Record(ctx, call) })
+	return reply, n.withGraceReason(err)
 }
 
 // handleRecord handles wire.CallRecord.

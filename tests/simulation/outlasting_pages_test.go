@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"strconv"
 	"strings"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/webtest"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -250,6 +252,9 @@ func TestVirtualAMissingPageBlocksTheNextClusterUntilReform(t *testing.T) {
 		o.WantFailure("TryLock", err, `"distlock.locks-1"`, context.DeadlineExceeded)
 		o.WantLogged(`the witness has lost the page "distlock.locks-1"`)
 
+		if probe := webtest.Send(m.Cluster().Handler(), "GET /startupz"); probe.Code != http.StatusOK {
+			o.Errorf("/startupz fails with %s, want it to pass while locking is down", probe.Body)
+		}
 		shown := awaitOverview(m, time.Second, `missing-page: .*"distlock.locks-1"`)
 		o.Succeeds(m.Node().Dashboard.ConfirmGone(o.Until(world.AMoment), "anna", shown.Gone))
 		o.wantFree(m, "paged")
@@ -524,5 +529,20 @@ func TestVirtualOnlyALockAsksForARefusedPageAgain(t *testing.T) {
 		}
 		store.allow(1)
 		o.Succeeds(lock())
+	})
+}
+
+// A row-level rule lets the leader read the missing page, and only rejects its creation.
+func TestVirtualALockIsRefusedIfItsPageCannotBeCreated(t *testing.T) {
+	withPages(t, 1, func(o outlasting, store *pagedStore) {
+		store.setFault(func(_ int, isSwap bool) error {
+			if isSwap {
+				return errors.New("denied by a rule")
+			}
+			return nil
+		})
+		_, err := o.all[0].Cluster().LockAll(o.Until(time.Second), tooLargeForTheRecord("k"), distlock.Detached(time.Hour))
+		o.WantFailure("LockAll", err, "denied by a rule", distlock.ErrLimit)
+		o.wantFinding(o.all[0], "witness-full", diagnose.Bad)
 	})
 }

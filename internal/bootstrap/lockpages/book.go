@@ -27,7 +27,7 @@ const (
 	// the last one, and the next cluster would then prolong the lock by that much. The spare is
 	// therefore limited to spareRenewals times the interval between renewals, within these bounds.
 	spareRenewals      = 3
-	minSpare, maxSpare = 10 * time.Second, 5*time.Minute - sweepInterval
+	minSpare, maxSpare = 45 * time.Second, 5*time.Minute - sweepInterval
 )
 
 // A book is what a leader wants the pages to contain.

@@ -131,7 +131,9 @@ func (k *Keeper) retry(ctx context.Context, call func() error) error {
 // block their keys too.
 func (k *Keeper) findHiddenPages(ctx context.Context, d witness.Detached) (witness.Detached, error) {
 	for d.Pages < witness.MaxPages {
-		page, version, refusal, err := k.probe(ctx, d.Pages+1)
+		var page witness.Page
+		var version string
+		refusal, err := k.probe(ctx, func() (err error) { page, version, err = k.witness.LoadPage(ctx, d.Pages+1); return err })
 		if err != nil || refusal != nil || version == "" || page.Series != cmp.Or(d.Series, page.Series) {
 			return d, err
 		}

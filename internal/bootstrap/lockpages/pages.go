@@ -209,7 +209,8 @@ func (k *Keeper) finishWrite(ctx context.Context, p *page, change uint64) error 
 // cluster waits for every page that it counts. Kubernetes lets a process create a Lease that it may
 // not read.
 func (k *Keeper) grow(ctx context.Context, number int) {
-	_, version, refusal, err := k.probe(ctx, number)
+	var version string
+	refusal, err := k.probe(ctx, func() (err error) { version, err = k.openPage(ctx, number); return err })
 	if err == nil && refusal == nil {
 		err = k.confirm(ctx)
 	}
@@ -231,15 +232,26 @@ func (k *Keeper) grow(ctx context.Context, number int) {
 	}
 }
 
-// probe loads a page that the store may refuse. It returns a failure if the witness is down.
-func (k *Keeper) probe(ctx context.Context, number int) (content witness.Page, version string, refusal, failure error) {
+// openPage returns the version of a page that the book doesn't have yet. It creates a missing one,
+// because a store may only refuse that.
+func (k *Keeper) openPage(ctx context.Context, number int) (version string, err error) {
+	if _, version, err = k.witness.LoadPage(ctx, number); err != nil || version != "" {
+		return version, err
+	}
+	version, err = k.witness.SwapPage(ctx, number, "", witness.Page{Series: k.record.series})
+	return cmp.Or(version, unknownVersion), err
+}
+
+// probe makes a call for a page that the store may refuse. It returns a failure if the witness is
+// down.
+func (k *Keeper) probe(ctx context.Context, call func() error) (refusal, failure error) {
 	for range refusedAfter {
-		if content, version, refusal = k.witness.LoadPage(ctx, number); refusal == nil {
+		if refusal = call(); refusal == nil {
 			break
 		}
 		if err := k.witness.AwaitHeartbeat(ctx); err != nil {
-			return content, "", nil, err
+			return nil, err
 		}
 	}
-	return content, version, refusal, nil
+	return refusal, nil
 }

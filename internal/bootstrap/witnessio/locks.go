@@ -54,6 +54,14 @@ func (w *Witness) ShortLocksEnd(term *leader.Term) time.Time {
 	return w.KeeperOf(term).ShortLocksEnd()
 }
 
+// MissingPage returns an error that names the lost page which term is waiting for, or nil.
+func (w *Witness) MissingPage(term *leader.Term) error {
+	if !w.isUsedBy(term) {
+		return nil
+	}
+	return w.KeeperOf(term).Missing()
+}
+
 // AwaitListed blocks until a new cluster has restored the witness's locks, and reports whether
 // those are all of the earlier cluster's long locks.
 func (w *Witness) AwaitListed(ctx context.Context, term *leader.Term) (isListed bool, _ error) {

@@ -43,7 +43,7 @@ func (b *Backend) addLongLocks(v *diagnose.Facts, term *leader.Term) {
 	if r := w.KeeperOf(term).LastRefusal(); time.Since(r.At) < diagnose.RefusalsFor {
 		v.NoRoom = r.Reason
 	}
-	if err := w.KeeperOf(term).Missing(); err != nil {
+	if err := w.MissingPage(term); err != nil {
 		v.MissingPage = err.Error()
 	}
 	v.PagesRefusal = w.PagesRefusal()
