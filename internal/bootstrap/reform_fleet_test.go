@@ -59,7 +59,7 @@ func TestReformConfirmsNothingAfterTheGracePeriod(t *testing.T) {
 		// The operator is not told to stop the processes at the silent addresses.
 		wantRefusal(t, n.Driver.Reform(t.Context(), []string{"b"}), nothingToRepair)
 		// A member that has not heard of the first grant asks the leader.
-		wantRefusal(t, n.Grace.ConfirmGone(t.Context(), term), nothingToRepair)
+		wantRefusal(t, n.Grace.ConfirmGone(term), nothingToRepair)
 		wantNoConfirmation(t, n)
 	})
 }
