@@ -156,7 +156,7 @@ func crashWithLocks(t *testing.T, set lockSet, ofLeader, ofHolder *tree, heirs [
 			}
 		})
 		if time.Now().After(expiry) {
-			t.Skip("the machine has stalled until the locks expired")
+			t.Fatal("the machine has stalled until the locks expired")
 		}
 		if granted > 0 || held < want {
 			t.Fatalf("takeover %d, by %s: rivals got %d of the locks and %d are held, want none and at least %d", i+1, heir.name, granted, held, want)
