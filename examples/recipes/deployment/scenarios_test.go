@@ -23,10 +23,10 @@ func TestScenariosOfWait(t *testing.T) {
 		s.Startup(0, func(ctx context.Context, p *scenario.Pod) error {
 			if !deploys.Swap(true) {
 				s.Retry(ctx, func() error {
+					end = time.Now().Add(deployTime) // the expiry counts from a moment during Lock
 					_, err := p.Cluster.Lock(ctx, "deploy", distlock.Detached(deployTime), distlock.Wait(time.Minute))
 					return err
 				})
-				end = time.Now().Add(deployTime)
 				close(locked)
 			}
 			<-locked
