@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
@@ -41,12 +40,6 @@ func (n *Node) hasOldLeader() bool {
 	return !n.IsLeader() && conn != nil && conn.PeerRevision() < wire.PagesRevision
 }
 
-// knowsOldMember reports whether a process can't read the log format of stand-ins. A dead one
-// counts too, because it may be about to restart.
-func (n *Node) knowsOldMember() bool {
-	return slices.ContainsFunc(n.Peers.Gossip.Members(), func(m gossip.Member) bool { return m.Format < raftfsm.StandInVersion })
-}
-
 // Cluster returns the ID of the cluster that this process belongs to.
 func (n *Node) Cluster() wire.UUID { return n.Identity.ClusterID() }
 
@@ -70,7 +63,7 @@ type report struct {
 // Invariant: a part that has succeeded is removed from r. The grace period waits for a report, and
 // would never end if one that takes longer than its connection lasts started over each time.
 func (n *Node) restate(ctx context.Context, r *report, timeout time.Duration) (wire.RestateReply, error) {
-	call := wire.RestateCall{Report: rand.Uint64(), IsFinal: r.isFinal, KnowsOldMember: n.knowsOldMember()}
+	call := wire.RestateCall{Report: rand.Uint64(), IsFinal: r.isFinal}
 	for count, limit := min(len(r.locks), wire.MaxRestored), timeout; ; count, limit = n.nextPart(r.locks), timeout+base.TaskTimeout {
 		call.Locks, call.HasMore = wire.Remaining(r.locks[:count], time.Since(r.date)), count < len(r.locks)
 		reply, err := n.restatePart(ctx, call, limit)
@@ -127,7 +120,10 @@ func (n *Node) handleRestate(ctx context.Context, term *leader.Term, body []byte
 	if isListed && !call.IsFinal { // the survivor may not know that a lock has ended
 		call.Locks = slices.DeleteFunc(call.Locks, isLong)
 	}
-	if len(call.Locks) > 0 && term.View().InGracePeriod() && !call.KnowsOldMember && !n.knowsOldMember() {
+	// A witness lets a cluster start without the earlier voters. Only a whole record then shows that
+	// no process of v1.0.0-rc.8 is about to return.
+	expectsOldMember := n.Witness.HasOldMember() || n.Witness.IsConfigured() && !isListed
+	if len(call.Locks) > 0 && term.View().InGracePeriod() && !expectsOldMember {
 		term.TryFormat(raftfsm.StandInVersion)
 	}
 	if err := term.Restate(ctx, call); err != nil && !errors.Is(err, leader.ErrOldServer) {

@@ -146,8 +146,6 @@ type RestateCall struct {
 	// IsFinal means that the locks' cluster has just committed its own end, as after losing a split
 	// brain. They are up to date, so they count even after the leader's grace period.
 	IsFinal bool
-	// KnowsOldMember means that the survivor remembers a process of v1.0.0-rc.8, which may return.
-	KnowsOldMember bool
 }
 
 // MaxRestated is the most locks in a RestateCall.
@@ -160,7 +158,6 @@ func (c RestateCall) Encode() []byte {
 	w.Uint(c.Report)
 	w.Bool(c.HasMore)
 	w.Bool(c.IsFinal)
-	w.Bool(c.KnowsOldMember)
 	return w.Bytes()
 }
 
@@ -169,7 +166,7 @@ func DecodeRestateCall(body []byte) (RestateCall, error) {
 	r := NewReader(body)
 	c := RestateCall{Locks: DecodeRestored(r, MaxRestated)}
 	if r.More() {
-		c.Report, c.HasMore, c.IsFinal, c.KnowsOldMember = r.Uint(), r.Bool(), r.Bool(), r.Bool()
+		c.Report, c.HasMore, c.IsFinal = r.Uint(), r.Bool(), r.Bool()
 	}
 	return c, r.End()
 }

@@ -30,7 +30,6 @@ func TestMessagesAboutDetachedLocksRoundTrip(t *testing.T) {
 		{RecordReply{Covered: ShortLimit, IsRefused: true, NoRoom: "why"}, decoderOf(DecodeRecordReply)},
 		{RestateCall{Locks: []Restored{describedLock(), describedLock().Undescribed()}, Report: 1, HasMore: true}, decoderOf(DecodeRestateCall)},
 		{RestateCall{IsFinal: true}, decoderOf(DecodeRestateCall)},
-		{RestateCall{KnowsOldMember: true}, decoderOf(DecodeRestateCall)},
 		{RestateReply{IsListed: true}, decoderOf(DecodeRestateReply)},
 		{ExtendReply{Code: CodeOldServer, Reason: "why", Cooldown: 5}, decoderOf(DecodeExtendReply)},
 	} {
