@@ -44,9 +44,10 @@ type Config struct {
 	Proof          wire.Proof // kernel resources that let others prove that this process has died
 	Clock          base.Clock // the clock that times the witness lease
 
-	NoSeeds   bool // neither Peers nor Discover is set
-	Loopback  bool // this process listens on a loopback address
-	OnlyLocal bool // Addr is a loopback address, although Peers names other machines
+	NoSeeds    bool // neither Peers nor Discover is set
+	Loopback   bool // this process listens on a loopback address
+	MeantAlone bool // the user explicitly set Expect to 1
+	OnlyLocal  bool // Addr is a loopback address, although Peers names other machines
 
 	Spawner *base.Spawner
 	Logger  *slog.Logger // must not block or call back into the library; see base.LogQueue

@@ -236,10 +236,6 @@ func (l *leadership) gather(roll rules.Roll, record witness.ObservedRecord) rule
 	view := l.term.View()
 	claim, isClaimed := l.witness.BootstrappedClaim(view.Cluster())
 	someLack, _ := l.membership.WithoutWitness()
-	var unknownLease time.Duration
-	if l.witness.IsConfigured() && record.MayHideCluster() {
-		unknownLease = l.cfg.WitnessTimeout
-	}
 	return rules.GraceInputs{
 		Now: now, TermBegan: l.term.Began, Roll: roll,
 		IsNew: view.InGracePeriod(), Resumes: l.term.Resumes, HasPredecessors: len(view.Predecessors()) > 0,
@@ -247,7 +243,7 @@ func (l *leadership) gather(roll rules.Roll, record witness.ObservedRecord) rule
 		LongestTTL: l.ttl.longest(), HeldUntil: l.heldLocks.elsewhere(),
 		ShortLocksEnd: l.witness.ShortLocksEnd(l.term), IsRestoring: l.term.AwaitsReports(),
 		HasWitness: l.witness.IsConfigured(), SomeLackWitness: someLack, Witnessed: view.Witnessed(),
-		CleanStart: isClaimed && claim.Clean, NoSeeds: l.cfg.NoSeeds, UnknownLease: unknownLease,
+		CleanStart: isClaimed && claim.Clean, NoSeeds: l.cfg.NoSeeds,
 		RecordInUse: !record.Vacant(), RecordIsOwn: record.OwningCluster() == view.Cluster(), RecordTTL: record.SessionTTL,
 	}
 }
@@ -323,9 +319,8 @@ func (l *leadership) followClock(ctx context.Context) error {
 // is running at the unaccounted-for addresses, so that they stop prolonging the grace period.
 func (gr *Grace) ConfirmGone(term *leader.Term) error {
 	roll := gr.rollCalls.Latest()
-	awaitsLease := len(roll.Failed()) > 0 && gr.witness.IsConfigured() && gr.witness.LastSeen().MayHideCluster()
 	switch {
-	case !term.View().InGracePeriod() || roll.Passed() && !awaitsLease:
+	case !term.View().InGracePeriod() || roll.Passed():
 		return errNothingToRepair
 	case roll.Blocker() == rules.OtherCluster:
 		return advice.OtherClusterAnswers(roll)

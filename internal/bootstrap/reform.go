@@ -177,7 +177,8 @@ func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 	unnamed, unplaced := dr.splitByNames(gone)
 	answers := dr.prober.Ask(ctx, identityProbe(), anyoneAt(addrsOf(unnamed))...)
 	silent, mayHide := rules.UnnamedAddresses{
-		Answers: answers, Unplaced: len(unplaced), Voters: dr.cfg.Voters, HasWitness: dr.cfg.Witness != nil,
+		Answers: answers, Unplaced: len(unplaced), Voters: dr.cfg.Voters,
+		HasRecord: dr.witness.LastSeen().IsRead() && !dr.witness.LastSeen().MayHideCluster(),
 	}.MayHideCluster()
 	if !mayHide {
 		return nil

@@ -142,15 +142,16 @@ func (rc *rollCall) collect(ctx context.Context, limit rateLimit, connected map[
 // members indexed by address.
 func (rc *rollCall) gatherAddresses() (rules.RollCall, map[string]gossip.Member) {
 	listing, listedAt := rc.peers.Listing()
+	record := rc.witness.LastSeen()
 	facts := rules.RollCall{
 		Cluster: rc.identity.ClusterID(), Instance: rc.cfg.Instance, Voters: rc.cfg.Voters,
 		HasWitness: rc.cfg.Witness != nil, ReformConfirmed: rc.identity.isReformConfirmed(),
-		HasList: !rc.cfg.NoSeeds, AfterShutdown: rc.witness.LastSeen().HasEnded(),
+		HasList: !rc.cfg.NoSeeds, AfterShutdown: record.HasEnded() && !record.MayHideCluster(),
 		Fresh: rc.cfg.NoSeeds || !listedAt.Before(rc.began), FailedLookups: listing.Unknown, Unresolved: len(listing.Unknown) > 0,
 	}
-	// With a witness, the record shows whether a cluster is running, so a cached or partial result is
-	// good enough. Without one, only the list does.
-	if !facts.HasWitness {
+	// If the record shows a clean shutdown, a cached or partial result is good enough. Otherwise only
+	// the list shows whether a cluster is running.
+	if !facts.AfterShutdown {
 		facts.FailedLookups = listing.GapsFor(rc.peers.Gossip.Advertised().Addr())
 	}
 	members := gossip.LatestByAddr(rc.peers.Gossip.Members())

@@ -7,7 +7,6 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
-	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -51,26 +50,6 @@ func (h *witnessHost) Inquire(r witness.Record) (answers []rules.TakeoverStatus)
 	// sooner.
 	h.prober.goodbyes.Add(r.ProvenGone(answers)...)
 	return answers
-}
-
-// FindNamesake probes the servers of every namesake. A server only identifies its cluster to a
-// process that has its Group and secret.
-func (h *witnessHost) FindNamesake(all []witnessio.Namesake) (_ witnessio.Namesake, found bool) {
-	var addrs []string
-	for _, n := range all {
-		for _, s := range n.Servers {
-			addrs = append(addrs, s.Addr)
-		}
-	}
-	slices.Sort(addrs)
-	addrs = slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return addr == "" || h.isOwnAddr(addr) })
-	answers := h.prober.Ask(h.ctx, identityProbe(), anyoneAt(addrs)...)
-	for _, n := range all {
-		if slices.ContainsFunc(answers, func(a rules.ProbeResult) bool { return a.Identified() && a.Welcome.Cluster == n.Cluster }) {
-			return n, true
-		}
-	}
-	return witnessio.Namesake{}, false
 }
 
 // ownStatement returns this process's response to a pre-takeover probe.

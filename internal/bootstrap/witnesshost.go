@@ -52,7 +52,7 @@ func (h *witnessHost) AddFacts(f *witness.Facts) {
 	f.Configuration = slices.Collect(maps.Keys(roles))
 	f.LeaderSilent = h.contact.leaderSilentSince()
 	f.LeaderLost = h.contact.LeaderLostAt()
-	f.OnLoopback = h.cfg.Hooks.NewWitness || h.cfg.Loopback && h.peers.Gossip.Advertised().Addr().IsLoopback()
+	f.IsKnownAlone = h.cfg.Hooks.NewWitness || h.cfg.MeantAlone && h.cfg.Loopback && h.peers.Gossip.Advertised().Addr().IsLoopback()
 	f.FleetSize = h.peers.Gossip.Size()
 }
 

@@ -30,7 +30,7 @@ func nodeConfig(s *settings.Settings, env node.Environment, t *Transport) node.C
 			Dir: s.DataDir, Identity: id, Expect: s.Expect, Voters: s.Voters, MayVote: !s.NoVote, SessionTTL: s.SessionTTL,
 			NoSeeds: len(s.Peers) == 0 && s.Discover == nil, Loopback: discovery.ListensOnLoopback(t.Listener.Addr()),
 			OnlyLocal: s.OnlyLocal(), Witness: s.Witness, WitnessTimeout: s.WitnessTimeout, Proof: provenAt(proof, s.Advertise), Clock: env.Clock,
-			Platform: s.Platform, ChoosesTimeout: s.Platform != nil && s.HasDefaultWitnessTimeout,
+			MeantAlone: s.Setup.MeantAlone, Platform: s.Platform, ChoosesTimeout: s.Platform != nil && s.HasDefaultWitnessTimeout,
 			Logger: s.Logger, Hooks: env.Hooks,
 		},
 		Zone: s.Zone, Setup: s.Setup, MaxState: s.MaxState, Memory: env.Memory, Heap: env.Heap,

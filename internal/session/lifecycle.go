@@ -168,6 +168,17 @@ func (m *Manager) abandonment() error {
 	return fmt.Errorf("locks that were not unlocked stay locked for about %s, because their work may still be running", m.ttl())
 }
 
+// Abandoned returns for how long the keys that were held when the Manager closed stay locked, or 0
+// if there were none.
+func (m *Manager) Abandoned() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.abandoned {
+		return 0
+	}
+	return m.ttl()
+}
+
 // markClosed records that the leader closed session at our request.
 func (m *Manager) markClosed(session uint64) {
 	m.mu.Lock()
@@ -236,7 +247,7 @@ func (m *Manager) closeForCallers(reason error, mode closeMode) {
 		}
 	}
 	for _, g := range m.reqs {
-		if mode == withdrawUnheld && g.protectsWork() {
+		if g.protectsWork() {
 			m.abandoned = true
 		}
 		if g.isHeld() {

@@ -28,7 +28,7 @@ type Proof struct {
 // lets only one process at a time bind an address in a network namespace, or lock a file. If both
 // ran on the same boot and held the same resource, and p didn't start before old, then old must
 // have released it first. This relies on a process keeping both resources for as long as it uses
-// its locks.
+// its locks. Work that outlives its Cluster has a safeguard of its own, in lifecycle/lingering.go.
 //
 // It also assumes that boot IDs are unique. Cloning a VM's memory would break that: the clones
 // share a boot ID but run separate kernels, so a process in one could appear to prove a live

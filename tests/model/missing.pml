@@ -2,11 +2,12 @@
    no record, just as at a first start. It writes a dated notice, and starts a cluster without a
    grace period once the notice has stayed for W + TTL.
 
-   The old leader may replace a missing record or a notice at any time, or never, as if it had lost
-   the witness. The new process may restart at any time, and then relies on the notice's date.
+   A leader with a lease may replace a missing record or a notice at any time, or never, as if it
+   had lost the witness. One without a lease first waits for W + TTL too. The new process may
+   restart at any time, and then relies on the notice's date.
 
-   Search bounds: one old cluster; one new process at a time; one deletion, at any time before the
-   new cluster starts.
+   Search bounds: one old cluster; one new process at a time; one deletion of the old cluster's
+   record, and any number of the new one's.
 
    Differences from the library:
    - A restarted process also waits for one heartbeat, which only delays the new cluster.
@@ -40,14 +41,21 @@
 #endif
 
 byte lease;    /* the old cluster's */
+byte newLease; /* the new cluster's */
 bit stopped;   /* its processes have stopped for good */
 bit deleted;
-byte age;      /* ticks since the notice was written */
+byte age;      /* ticks since the record was deleted or the notice was written */
 bit watching;  /* the new process has written or read the current notice */
 byte waited;   /* how much of the wait that process considers to be over */
 bit restarted; /* it found the notice at its first read */
 
 #define missing (cluster[record] == BLANK)
+
+#ifdef REPLACED_LEADER
+#define mayRecreate true
+#else
+#define mayRecreate (lease > 0 || age >= W + TTL)
+#endif
 
 #ifdef MISTAKEN_REFORM
 #define mayReform true
@@ -63,16 +71,16 @@ init {
 end:
   do
   :: atomic {
-       !stopped && cluster[record] != NEW ->
+       !stopped && (cluster[record] == OLD || cluster[record] != NEW && mayRecreate) ->
+       goal(missing && grantor == NEW, "reached: a replaced leader recreates the record\n");
        goal(cluster[record] == NOTICE, "reached: a leader replaces a notice\n");
        write(OLD); lease = leaseOf(OLD_W)
      }
   :: d_step { !stopped && lease > 0 -> grantFor(OLD, TTL) }
   :: d_step { !stopped -> stopped = true; lease = 0; holds = (grantor == OLD -> 0 : holds) }
   :: d_step { !deleted && cluster[record] == OLD -> deleted = true; write(BLANK) }
-#ifdef REPLACED_LEADER
   :: d_step { cluster[record] == NEW -> write(BLANK) }
-#endif
+  :: d_step { cluster[record] == NEW || cluster[record] != OLD && newLease > 0 -> write(NEW); newLease = leaseOf(W) }
 #ifdef NO_NOTICE
   :: d_step { missing -> write(NEW) }
 #else
@@ -90,13 +98,13 @@ end:
        write(NEW)
      }
   :: atomic {
-       cluster[record] == NEW ->
+       newLease > 0 ->
        goal(grantor == OLD && !stopped, "reached: a grant after a deletion\n");
        grantFor(NEW, TTL)
      }
   :: d_step {
-       down(holds); down(lease);
-       age = (cluster[record] == NOTICE -> min(age + 1, WAIT) : 0);
+       down(holds); down(lease); down(newLease);
+       age = (missing || cluster[record] == NOTICE -> min(age + 1, W + TTL) : 0);
        waited = (watching -> min(waited + 1, WAIT) : 0)
      }
   od

@@ -2,6 +2,7 @@ package simulation_test
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -131,8 +132,8 @@ func TestVirtualAFirstStartOutlastsTheLocksOfADeletedRecord(t *testing.T) {
 	}
 }
 
-// With a witness, a roll call overlooks one unresponsive address, which may be the only voter.
-func TestVirtualARollCallOutlastsTheLeaseOfADeletedRecord(t *testing.T) {
+// The unresponsive address may be that of the only voter.
+func TestVirtualARollCallOverlooksNoAddressAfterADeletion(t *testing.T) {
 	withDatabase(t, func(d database) {
 		old, next := d.process(), d.process()
 		old.Config.Peers = []string{old.Config.Bind, next.Config.Bind}
@@ -146,11 +147,14 @@ func TestVirtualARollCallOutlastsTheLeaseOfADeletedRecord(t *testing.T) {
 		d.Net.Isolate(old.IP)
 		d.table.Drop()
 		next.Start()
+		_, err := next.Cluster().Lock(d.Until(time.Minute), "k")
+		d.WantFailure("Lock", err, old.IP, context.DeadlineExceeded)
+		d.Succeeds(next.Cluster().Reform(d.Until(world.AMoment)))
 		d.wantSuccessor(held, next)
 	})
 }
 
-func TestVirtualReformEndsTheWaitForAHiddenLease(t *testing.T) {
+func TestVirtualReformEndsAFirstStartBesideADeadMachine(t *testing.T) {
 	withDatabase(t, func(d database) {
 		m, dead := d.process(managedTimeout), d.process()
 		m.Config.Peers = []string{m.Config.Bind, dead.Config.Bind}
@@ -299,50 +303,110 @@ func TestVirtualARestoredShutdownOutlastsTheLocks(t *testing.T) {
 	})
 }
 
-// inSchema gives m a table of its own, beside the service's.
-func (d database) inSchema(table *world.Table) func(*world.Member) {
-	return func(m *world.Member) { m.Config.Witness = table.Beside(d.table) }
-}
-
-func (d database) wantStoppedByNamesake(m *world.Member, within time.Duration) {
-	d.T.Helper()
-	d.WantFailure("WaitReady", m.Cluster().WaitReady(d.Until(within)), world.NamesakeRemedy, distlock.ErrInvalid)
-}
-
-func TestVirtualAProcessStopsIfItsClusterRunsUnderANamesake(t *testing.T) {
+// The old leader has never seen the takeover, and is the first to find the record missing.
+func TestVirtualAReplacedLeaderDoesNotRecreateADeletedRecord(t *testing.T) {
 	withDatabase(t, func(d database) {
-		_, held := d.holder()
-		other := world.NewTable()
-		d.wantStoppedByNamesake(d.start(d.inSchema(other)), time.Second)
-		d.wantStoppedByNamesake(d.start(d.inSchema(other), func(m *world.Member) { m.Config.NoVote = true }), time.Second)
-		if r := d.ReadRecord(other); r.Beat != 0 {
-			d.Errorf("got the second record %+v, want none", r)
+		old, _ := d.holder()
+		old.WitnessLine().Cut.Store(true)
+		next := d.process()
+		d.Net.Isolate(next.IP)
+		next.Start()
+		held := d.lock(next)
+		d.awaitHeartbeat()
+		d.table.Drop()
+		old.WitnessLine().Cut.Store(false)
+		if _, err := old.Cluster().Lock(d.Until(time.Minute), "k"); err == nil && held.Err() == nil {
+			d.Fatalf("a key has two holders")
 		}
 		d.Succeeds(held.Err())
 	})
 }
 
-func TestVirtualANamesakeIsAskedAgainBeforeTheFirstCluster(t *testing.T) {
+func TestVirtualALeaderWithoutALeaseOutlastsTheLocksOfItsSuccessor(t *testing.T) {
 	withDatabase(t, func(d database) {
-		d.holder()
-		next := d.process(d.inSchema(world.NewTable()))
+		old, _ := d.holder()
+		old.WitnessLine().Cut.Store(true)
+		next := d.process()
 		d.Net.Isolate(next.IP)
 		next.Start()
-		time.Sleep(firstStartWait / 2)
-		d.Net.HealAll()
-		d.wantStoppedByNamesake(next, firstStartWait)
+		held := d.lock(next)
+		d.awaitHeartbeat()
+		next.WitnessLine().Cut.Store(true)
+		d.table.Drop()
+		began := time.Now()
+		old.WitnessLine().Cut.Store(false)
+		d.wantSuccessor(held, old)
+		d.WantBetween("the wait", time.Since(began), firstStartWait, firstStartWait+world.AMoment)
+		d.WantLogged("its witness record is missing and its lease has expired")
 	})
 }
 
-func TestVirtualATenantStartsBesideANamesake(t *testing.T) {
-	secret := func(letter string) func(*world.Member) {
-		return func(m *world.Member) { m.Config.Secret, m.Config.Insecure = strings.Repeat(letter, 32), false }
-	}
+// Only an operator can have replaced a durable cluster.
+func TestVirtualADurableClusterRecreatesItsRecordImmediately(t *testing.T) {
 	withDatabase(t, func(d database) {
-		_, held := d.holder(secret("a"))
-		began := time.Now()
-		d.lock(d.start(secret("b"), d.inSchema(world.NewTable())))
-		d.WantBetween("the tenant's first start", time.Since(began), firstStartWait, firstStartWait+2*time.Second)
-		d.Succeeds(held.Err())
+		m, _ := d.holder(world.OnDisk, func(m *world.Member) { m.Config.Expect = 1 })
+		m.Crash()
+		d.table.Drop()
+		m.Start()
+		d.Succeeds(m.Cluster().WaitReady(d.Until(defaultTTL + world.AMoment)))
+	})
+}
+
+func TestVirtualASurvivorsLockOutlastsADeletedRecord(t *testing.T) {
+	for name, survive := range map[string]func(d database, old *world.Member) *world.Member{
+		"a client": func(d database, old *world.Member) *world.Member {
+			client := d.start(func(m *world.Member) { m.Config.NoVote = true })
+			outlasting{World: d.World}.lock(client, "kept", distlock.Detached(time.Hour))
+			old.Crash()
+			return client
+		},
+		"a leader without a lease": func(d database, old *world.Member) *world.Member {
+			outlasting{World: d.World}.lock(old, "kept", distlock.Detached(time.Hour))
+			old.WitnessLine().Cut.Store(true)
+			time.Sleep(time.Minute)
+			time.AfterFunc(firstStartWait/2, func() { old.WitnessLine().Cut.Store(false) })
+			return old
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withDatabase(t, func(d database) {
+				old, _ := d.holder()
+				survivor := survive(d, old)
+				d.table.Drop()
+				next, o := d.start(), outlasting{World: d.World}
+				o.awaitGrants(next, survivor)
+				o.wantBusy(next, "kept")
+			})
+		})
+	}
+}
+
+func TestVirtualOnlyAnExplicitExpectSkipsTheFirstStartOnLoopback(t *testing.T) {
+	for expect, wait := range map[int]time.Duration{0: firstStartWait, 1: 0} {
+		t.Run(fmt.Sprint("Expect ", expect), func(t *testing.T) {
+			withDatabase(t, func(d database) {
+				d.lock(d.start(func(m *world.Member) { m.MoveTo("127.0.0.1"); m.Config.Expect = expect }))
+				d.WantBetween("the first start", time.Since(d.Began), wait, wait+2*time.Second)
+			})
+		})
+	}
+}
+
+// The old cluster has shrunk to one voter, and doesn't use the witness yet.
+func TestVirtualAProcessThatAddsAWitnessOverlooksNoAddress(t *testing.T) {
+	withDatabase(t, func(d database) {
+		old, next := d.process(), d.process()
+		old.Config.Peers, old.Config.Expect, old.Config.Witness = []string{old.Config.Bind, next.Config.Bind}, 1, nil
+		next.Config.Peers = old.Config.Peers
+		old.Start()
+		held := d.lock(old)
+		d.Net.Isolate(old.IP)
+		next.Start()
+		if _, err := next.Cluster().Lock(d.Until(5*time.Minute), "k"); err == nil {
+			d.Fatalf("a key has two holders")
+		}
+		d.Net.HealAll()
+		time.Sleep(time.Minute)
+		d.wantJoined(held, next)
 	})
 }

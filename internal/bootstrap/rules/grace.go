@@ -89,10 +89,6 @@ type GraceInputs struct {
 	RecordInUse bool          // the record names a cluster that hasn't shut down
 	RecordIsOwn bool          // the record belongs to this cluster
 	RecordTTL   time.Duration // the SessionTTL in the record, or 0
-	// UnknownLease is the witness timeout if the record is missing, and otherwise 0. The record may
-	// have been deleted while a cluster had a lease, and that cluster may have a single voter, which a
-	// passing roll call can overlook.
-	UnknownLease time.Duration
 }
 
 // MustWait reports whether the leader has to go through GraceState.Next before it grants locks. A
@@ -105,7 +101,6 @@ type GraceState struct {
 	CheckedAt   time.Time
 	PassedSince time.Time     // start of the current run of passing roll calls, or zero
 	LongestTTL  time.Duration // the longest SessionTTL that the wait must outlast
-	SilentAt    time.Time     // when a passing roll call last left an address unaccounted for
 }
 
 // GraceDecision is the result of GraceState.Next.
@@ -155,9 +150,6 @@ func (w GraceState) Next(l GraceInputs) (GraceState, GraceDecision) {
 	}
 	if w.PassedSince.IsZero() {
 		w.PassedSince = l.Now
-	}
-	if len(roll.Failed()) > 0 && !roll.ReformConfirmed {
-		w.SilentAt = l.Now
 	}
 	if end := slices.MaxFunc([]time.Time{w.expiry(l), l.ShortLocksEnd}, time.Time.Compare); end.After(l.Now) {
 		return w, GraceDecision{State: AwaitingExpiry, End: end}
@@ -209,21 +201,12 @@ func (w GraceState) expiry(l GraceInputs) time.Time {
 	case l.isFirstOnLoopback():
 		length = LoopbackGrace
 	default:
-		length = max(w.LongestTTL, l.RecordTTL) + w.hiddenLease(l)
+		length = max(w.LongestTTL, l.RecordTTL)
 	}
 	if end := w.PassedSince.Add(length); !l.HeldUntil.After(end) {
 		return end
 	}
 	return l.HeldUntil
-}
-
-// hiddenLease returns for how long after PassedSince a cluster at an unresponsive address may be
-// renewing locks with the lease from a deleted record.
-func (w GraceState) hiddenLease(l GraceInputs) time.Duration {
-	if w.SilentAt.Equal(l.Now) {
-		return l.UnknownLease
-	}
-	return min(max(0, w.SilentAt.Sub(w.PassedSince)), l.UnknownLease)
 }
 
 // isFirstOnLoopback reports whether this is a loopback cluster in which every seed address

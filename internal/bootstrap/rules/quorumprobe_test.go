@@ -122,10 +122,10 @@ func TestUnnamedAddresses(t *testing.T) {
 		{UnnamedAddresses{Answers: []ProbeResult{silent, closed, present}, Voters: 3}, true},
 		{UnnamedAddresses{Answers: []ProbeResult{silent}, Unplaced: 1, Voters: 3}, false},
 		{UnnamedAddresses{Answers: []ProbeResult{silent, closed}, Unplaced: 1, Voters: 3}, true},
-		{UnnamedAddresses{Answers: []ProbeResult{silent, closed, present}, Voters: 3, HasWitness: true}, false},
-		{UnnamedAddresses{Answers: []ProbeResult{silent}, Voters: 1, HasWitness: true}, true},
-		{UnnamedAddresses{Answers: []ProbeResult{silent, silent}, Voters: 3, HasWitness: true}, true},
-		{UnnamedAddresses{Answers: []ProbeResult{silent, silent}, Unplaced: 1, Voters: 3, HasWitness: true}, false},
+		{UnnamedAddresses{Answers: []ProbeResult{silent, closed, present}, Voters: 3, HasRecord: true}, false},
+		{UnnamedAddresses{Answers: []ProbeResult{silent}, Voters: 1, HasRecord: true}, true},
+		{UnnamedAddresses{Answers: []ProbeResult{silent, silent}, Voters: 3, HasRecord: true}, true},
+		{UnnamedAddresses{Answers: []ProbeResult{silent, silent}, Unplaced: 1, Voters: 3, HasRecord: true}, false},
 	} {
 		if _, got := c.unnamed.MayHideCluster(); got != c.want {
 			t.Errorf("%+v: got %t", c.unnamed, got)

@@ -93,10 +93,10 @@ func NamesOf(all ...[]Probed) (names []string) {
 // UnnamedAddresses holds the probe results for the seed addresses that the operator didn't name in
 // Reform.
 type UnnamedAddresses struct {
-	Answers    []ProbeResult
-	Unplaced   int // how many processes the operator named whose address is unknown
-	Voters     int // Config.Voters
-	HasWitness bool
+	Answers   []ProbeResult
+	Unplaced  int  // how many processes the operator named whose address is unknown
+	Voters    int  // Config.Voters
+	HasRecord bool // the witness has a record that can be trusted
 }
 
 // MayHideCluster reports whether the unresponsive addresses could hide another cluster. Each
@@ -114,5 +114,5 @@ func (u UnnamedAddresses) MayHideCluster() (silent []string, mayHide bool) {
 		}
 	}
 	explained := max(0, u.Unplaced-closed)
-	return silent, len(silent)-explained >= fewestToHide(u.Voters, u.HasWitness)
+	return silent, len(silent)-explained >= fewestToHide(u.Voters, u.HasRecord)
 }

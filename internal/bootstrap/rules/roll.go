@@ -68,8 +68,8 @@ type Roll struct {
 // Passed reports whether the roll call shows that no other cluster can be granting locks.
 //
 // Invariant: a cluster that can grant locks has a running voter at a seed address. It may be the
-// only one, so without a witness the list must be complete, and no address may be unaccounted for.
-// See tests/model/rollcall.pml.
+// only one, so the list must be complete, and no address may be unaccounted for. A witness only
+// relaxes that once it has a record. See tests/model/rollcall.pml.
 func (r Roll) Passed() bool {
 	asksSomebody := r.Fresh && !r.needsList()
 	return asksSomebody && len(r.Foreign()) == 0 && !r.mayHideCluster()
@@ -84,17 +84,14 @@ func (r Roll) mayHideCluster() bool {
 	if r.ReformConfirmed || len(unaccounted) == 0 {
 		return false
 	}
-	return !r.HasWitness || !r.witnessCovers(unaccounted)
+	return !r.AfterShutdown || !r.witnessCovers(unaccounted)
 }
 
-// witnessCovers reports whether a process with a witness may disregard the given entries. Its roll
-// call only looks for a cluster that still runs without the witness.
+// witnessCovers reports whether a process that has found a clean shutdown may disregard the given
+// entries.
 func (r Roll) witnessCovers(unaccounted []Entry) bool {
 	addresses := slices.DeleteFunc(slices.Clone(unaccounted), Entry.IsFailedLookup)
 	failedLookups := len(unaccounted) - len(addresses)
-	if !r.AfterShutdown {
-		return failedLookups == 0 && len(addresses) < fewestToHide(r.Voters, r.HasWitness)
-	}
 	// After a clean shutdown, the roll call can only delay the takeover (witness.Facts.NeedsRollCall).
 	// That helps if an answer may be about to arrive, but not if a machine is down or one source of
 	// addresses among several fails.
@@ -102,14 +99,14 @@ func (r Roll) witnessCovers(unaccounted []Entry) bool {
 		return false
 	}
 	isOneDead := len(addresses) == 1 && addresses[0].State == Off
-	return isOneDead || len(addresses) < fewestToHide(r.Voters, r.HasWitness)
+	return isOneDead || len(addresses) < fewestToHide(r.Voters, r.AfterShutdown)
 }
 
 // fewestToHide returns how many unresponsive addresses it takes to hide a cluster. Any cluster can
-// shrink to a single voter. But a process with a witness only has to find a cluster that is adding
-// the witness, which must keep two voters running. One dead machine then doesn't block startup.
-func fewestToHide(voters int, hasWitness bool) int {
-	if hasWitness {
+// shrink to a single voter. But if the witness has a record, the group has been using it, and one
+// dead machine must not block every start.
+func fewestToHide(voters int, hasRecord bool) int {
+	if hasRecord {
 		return min(2, voters)
 	}
 	return 1

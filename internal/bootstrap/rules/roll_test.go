@@ -75,7 +75,7 @@ func TestRollPassed(t *testing.T) {
 
 		{"one silent address (ONE_UNACCOUNTED)", "present off", nil, "host1 (off)"},
 		{"one unclear address", "present unclear", nil, "host1 (unclear)"},
-		{"one unclear address, with a witness", "present unclear", witness, passes},
+		{"one unclear address, with a witness", "present unclear", witness, "host1 (unclear)"},
 		{"one dial under way", "present pending", nil, waits},
 		{"two dials under way", "pending pending", nil, waits},
 		{"a silent address and a dial under way", "off pending", nil, "host0 (off)"},

@@ -53,8 +53,10 @@ type Facts struct {
 	// LeaderSilent is when the local Raft server stopped hearing from a leader, or zero if it hasn't.
 	// If the leader's machine dies, this is several seconds earlier than LeaderLost.
 	LeaderSilent time.Time
-	FleetSize    int  // number of processes known to gossip
-	OnLoopback   bool // only this machine can reach the process
+	FleetSize    int // number of processes known to gossip
+	// IsKnownAlone means that the process is on loopback with an explicit Expect of 1, or that a test
+	// has just created its witness.
+	IsKnownAlone bool
 }
 
 // State is a process's relationship to the record.

@@ -7,7 +7,7 @@ import "time"
 // its lease and its holders their locks.
 //
 // The process therefore doesn't claim the record. It writes a notice, which is a blank record with
-// a date and no owner. A running leader of any release replaces the notice with its next heartbeat,
+// a date and no owner. A leader with a lease replaces the notice with its next heartbeat,
 // and keeps its locks. If the notice stays for W + TTL, every earlier lease and lock has expired,
 // and the clock has passed every earlier token. A new cluster may then start without a grace
 // period. No shorter wait is safe, because a leader that can't reach the witness leaves no trace.
@@ -15,9 +15,15 @@ import "time"
 // See tests/model/missing.pml.
 //
 // The deleted record took its W and TTL with it, so the wait assumes that they were no longer than
-// those of the notice's writer or its reader. The record also took the proof of any takeover, so a
-// replaced leader that never learned of it can recreate the record, if it writes before the
-// current leader does.
+// those of the notice's writer or its reader.
+//
+// The record also took the proof of any takeover. A leader whose lease has expired may have been
+// replaced, so it waits just as long before it recreates the record. A durable cluster needn't,
+// because only an operator can replace it.
+//
+// The record's detached locks are gone too, but a process that has survived its cluster may know
+// them. It challenges the notice, and the next cluster then has a grace period in which to hear of
+// them.
 //
 // The date keeps a restart from beginning the wait again. Otherwise a service with a short start
 // deadline would never come up. Only a process that finds the notice at its first read uses the
@@ -28,9 +34,8 @@ import "time"
 //
 //   - One that has seen the record in use. It keeps what it saw, even if it then finds another
 //     process's notice, and follows the ordinary rules for a heartbeat or a takeover.
-//   - One with a seed list, because its roll call looks for the cluster. See
-//     rules.GraceInputs.UnknownLease.
-//   - One on loopback, where tests and demos begin with a missing record every time.
+//   - One with a seed list, because its roll call looks for the cluster.
+//   - One that the user has declared to be alone on loopback, as on a laptop or in a test.
 
 // IsNotice reports whether r only says that the real record has gone missing.
 func (r Record) IsNotice() bool { return r.State == Blank && r.Owner.IsZero() && !r.MissedAt.IsZero() }
@@ -43,12 +48,31 @@ func (s ObservedRecord) MayHideCluster() bool { return s.IsMissing() && s.Vacant
 
 // needsNotice reports whether a notice must replace the record before a cluster can start.
 func (f Facts) needsNotice() bool {
-	isTrusted := f.OnLoopback && !f.Seen.Restored
+	isTrusted := f.IsKnownAlone && !f.Seen.Restored
 	return f.Seen.MayHideCluster() && !f.Seen.IsNotice() && !isTrusted
 }
 
 // MustWriteNotice reports whether the process should write a notice now.
 func (f Facts) MustWriteNotice() bool { return f.blocker() == NoBlocker && f.needsNotice() }
+
+// MustChallengeNotice reports whether the process has survived a cluster whose record a notice has
+// replaced, and no survivor has said so yet.
+func (f Facts) MustChallengeNotice() bool {
+	return f.Seen.behindNotice && !f.Seen.notice.Challenged && !f.hasLeader()
+}
+
+// ChallengeNotice returns the change that marks the observed notice as challenged.
+func (s ObservedRecord) ChallengeNotice() Change {
+	s.notice.Challenged = true
+	return Change{Transition: Noticing, Record: s.notice}
+}
+
+// RecreationAt returns when the leader of an in-memory cluster may replace a missing record although
+// it has no lease.
+func (f Facts) RecreationAt() time.Time {
+	f.ReformConfirmed = false // it was about an earlier cluster
+	return f.NoticeEnd()
+}
 
 // Notice returns the change that replaces r with a notice, written at the given time of day.
 func (r Record) Notice(own Settings, wall time.Time) Change {
@@ -83,12 +107,4 @@ func (f Facts) NoticeEnd() time.Time {
 func (f Facts) awaitsNotice() bool {
 	canStart := f.Settings.MayVote || f.Now.Before(f.NoticeEnd())
 	return f.Seen.IsNotice() && f.Settings.NoSeeds && f.Cluster.IsZero() && canStart
-}
-
-// MayHaveNamesake reports whether the process could only find its cluster through a namesake, which
-// is a record of its group that the store keeps in another place. With a seed list, it finds the
-// cluster anyway. On loopback, tests with one schema each share a Group and have no secret.
-func (f Facts) MayHaveNamesake() bool {
-	knowsNoCluster := f.Cluster.IsZero() && f.Seen.IsMissing() && f.Seen.Vacant()
-	return knowsNoCluster && f.Settings.NoSeeds && !f.OnLoopback
 }

@@ -10,26 +10,26 @@ func noticed(f *Facts) {
 	f.Seen.Record = Record{}.Notice(Settings{Timeout: w, SessionTTL: 10 * sec}, start).Record
 }
 
-func restored(f *Facts)   { f.Seen.State, f.Seen.Restored = Ended, true }
-func onLoopback(f *Facts) { f.OnLoopback = true }
+func restored(f *Facts) { f.Seen.State, f.Seen.Restored = Ended, true }
+func alone(f *Facts)    { f.IsKnownAlone = true }
 
 func TestWhoWritesANotice(t *testing.T) {
 	for name, c := range map[string]struct {
 		facts             Facts
 		writes, takesOver bool
 	}{
-		"a missing record":             {voter(free, noRecord), true, false},
-		"even after Reform":            {voter(free, noRecord, reformed), true, false},
-		"a deleted clean end":          {voter(free, ended, deleted), true, false},
-		"a restored clean end":         {voter(free, restored), true, false},
-		"even on loopback":             {voter(free, restored, onLoopback), true, false},
-		"a missing record on loopback": {voter(free, noRecord, onLoopback), false, true},
-		"a clean end":                  {voter(free, ended), false, true},
-		"a record that it saw in use":  {voter(free, deleted), false, true},
-		"a notice":                     {voter(free, noticed), false, false},
-		"an expired notice":            {voter(free, noticed, after(w+10*sec)), false, true},
-		"Peers":                        {voter(free, noRecord, peers), false, false},
-		"NoVote":                       {voter(free, noRecord, noVote), false, false},
+		"a missing record":                {voter(free, noRecord), true, false},
+		"even after Reform":               {voter(free, noRecord, reformed), true, false},
+		"a deleted clean end":             {voter(free, ended, deleted), true, false},
+		"a restored clean end":            {voter(free, restored), true, false},
+		"even if it is alone":             {voter(free, restored, alone), true, false},
+		"a missing record if it is alone": {voter(free, noRecord, alone), false, true},
+		"a clean end":                     {voter(free, ended), false, true},
+		"a record that it saw in use":     {voter(free, deleted), false, true},
+		"a notice":                        {voter(free, noticed), false, false},
+		"an expired notice":               {voter(free, noticed, after(w+10*sec)), false, true},
+		"Peers":                           {voter(free, noRecord, peers), false, false},
+		"NoVote":                          {voter(free, noRecord, noVote), false, false},
 	} {
 		if writes, mayTakeOver := c.facts.MustWriteNotice(), c.facts.MayTakeOver(nil); writes != c.writes || mayTakeOver != c.takesOver {
 			t.Errorf("%s: MustWriteNotice() = %t and MayTakeOver() = %t, want %t and %t", name, writes, mayTakeOver, c.writes, c.takesOver)
@@ -116,25 +116,6 @@ func TestANoticeLooksLikeADeletionToThoseWhoSawTheRecord(t *testing.T) {
 	} {
 		if !holds {
 			t.Errorf("does not hold: %s", name)
-		}
-	}
-}
-
-func TestWhoLooksForNamesakes(t *testing.T) {
-	for name, c := range map[string]struct {
-		facts Facts
-		want  bool
-	}{
-		"a missing record":            {voter(free, noRecord), true},
-		"a notice":                    {voter(free, noticed), true},
-		"a clean end":                 {voter(free, ended), false},
-		"a record that it saw in use": {voter(free, deleted), false},
-		"a member":                    {voter(noRecord), false},
-		"Peers":                       {voter(free, noRecord, peers), false},
-		"loopback":                    {voter(free, noRecord, onLoopback), false},
-	} {
-		if got := c.facts.MayHaveNamesake(); got != c.want {
-			t.Errorf("%s: MayHaveNamesake() = %t, want %t", name, got, c.want)
 		}
 	}
 }

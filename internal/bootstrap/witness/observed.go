@@ -71,6 +71,7 @@ type ObservedRecord struct {
 	Restored bool
 	// behindNotice means that Version belongs to a notice, and Record is what the process saw earlier.
 	behindNotice bool
+	notice       Record // that notice
 	// noticeAge is the age of the current notice if the first read found it, and otherwise 0.
 	noticeAge time.Duration
 }
@@ -112,6 +113,10 @@ func (s ObservedRecord) UnchangedFor() time.Duration { return s.At.Sub(s.Unchang
 func (s ObservedRecord) Observe(r Result) ObservedRecord {
 	next := s
 	next.behindNotice = r.Record.IsNotice() && !s.Vacant()
+	next.notice = Record{}
+	if next.behindNotice {
+		next.notice = r.Record
+	}
 	if r.Version == "" || next.behindNotice {
 		r.Record = s.Record
 		r.Record.Detached = s.Detached.withoutPages()

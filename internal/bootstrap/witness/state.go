@@ -96,7 +96,8 @@ func (c Change) IsLegal(was ObservedRecord) bool {
 	case TakingOver:
 		return c.Record.Cluster != was.OwningCluster() && to == InMemory
 	case Noticing:
-		return was.MayHideCluster() && !was.IsNotice() && c.Record.IsNotice()
+		isFirst, isChallenge := was.MayHideCluster() && !was.IsNotice(), was.behindNotice && c.Record.Challenged
+		return (isFirst || isChallenge) && c.Record.IsNotice()
 	case Challenging:
 		return isMark && !was.Vacant()
 	case MarkingAsLeft:

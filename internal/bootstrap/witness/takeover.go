@@ -205,14 +205,15 @@ type Claim struct {
 	Cluster      wire.UUID // the new cluster's ID; zero before the first attempt
 	Server       wire.UUID // the server ID under which the process will bootstrap Cluster
 	BaseVersion  string    // the record version that the swap replaces
-	Clean        bool      // the record shows a clean shutdown or was missing, so no lock is held
+	Clean        bool      // the record shows a clean shutdown or was missing, and no lock is held
 	Bootstrapped bool
 }
 
 // NewClaim returns an attempt to replace the observed record with a new cluster. The cluster ID and
 // the server ID must both be freshly generated.
 func NewClaim(cluster, server wire.UUID, s ObservedRecord) Claim {
-	return Claim{Cluster: cluster, Server: server, BaseVersion: s.Version, Clean: s.HasEnded() || s.NeverExisted() || s.IsNotice()}
+	isClean := s.HasEnded() || s.NeverExisted() || s.IsNotice() && !s.Challenged
+	return Claim{Cluster: cluster, Server: server, BaseVersion: s.Version, Clean: isClean}
 }
 
 func (c Claim) isOpen() bool { return !c.Cluster.IsZero() && !c.Bootstrapped }

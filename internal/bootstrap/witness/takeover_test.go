@@ -106,7 +106,7 @@ func TestStateAndSteps(t *testing.T) {
 		{"a released record", voter(free, released), Watching, nothing, Stay, ForReform},
 		{"a non-member", voter(free, ended, seesForeign, after(sec)), Watching, nothing, Stay, ForOwner},
 		{"the first start needs a notice", voter(noRecord, free), Watching, nothing, Stay, ForFounder},
-		{"except on loopback", voter(noRecord, free, onLoopback), Watching, takesOver, Stay, ForFounder},
+		{"except on loopback", voter(noRecord, free, alone), Watching, takesOver, Stay, ForFounder},
 		{"with NoVote", voter(noRecord, free, noVote), Watching, nothing, Stay, ForVoter},
 		{"with Peers", voter(noRecord, free, peers), Watching, nothing, Stay, NoWait},
 		{"a member waits for no roll call", voter(namesOther, ended, peers), Watching, nothing, Stay, NoWait},

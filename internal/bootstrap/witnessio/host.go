@@ -63,8 +63,6 @@ type Host interface {
 	// Inquire probes all known processes before a takeover, and returns their responses. This includes
 	// the servers listed in r and this process itself.
 	Inquire(r witness.Record) []rules.TakeoverStatus
-	// FindNamesake returns the record whose cluster responds to this process, if there is one.
-	FindNamesake(all []Namesake) (_ Namesake, found bool)
 	// HurryRecovery makes a leaderless process probe its voters immediately.
 	HurryRecovery(ctx context.Context) error
 

@@ -172,9 +172,43 @@ func (w *Witness) leadOnce(ctx context.Context, term *leader.Term, clashLog *bas
 	return w.heartbeat(ctx, term)
 }
 
+// errMayBeReplaced means that the leader must not recreate the record yet.
+var errMayBeReplaced = errors.New("the witness record is missing, and another cluster may have replaced this one")
+
+// checkRecreation returns errMayBeReplaced if was is missing, and the leader has to wait before it
+// writes a heartbeat (see witness/missing.go). After that wait, it advances the tokens to the clock,
+// which has passed those of any other cluster.
+func (w *Witness) checkRecreation(ctx context.Context, term *leader.Term, was witness.ObservedRecord) error {
+	view := term.View()
+	if !was.IsMissing() || view.Durable() || w.Lease.Left(view.Cluster()) > 0 {
+		return nil
+	}
+	f := w.Facts()
+	f.Seen = was
+	left := f.RecreationAt().Sub(f.Now)
+	if left <= 0 {
+		return term.RaiseFences(ctx, 0)
+	}
+	if w.recreationLog.Allow(f.Now) {
+		w.cfg.Logger.Warn("the cluster pauses, because its witness record is missing and its lease has expired; "+
+			"another cluster may have replaced it, so it waits for that one's locks to expire, and then resumes automatically",
+			"reason", "the wait ends at "+w.cfg.WallClock().Add(left).UTC().Format(time.TimeOnly)+" UTC")
+	}
+	if f.MustChallengeNotice() {
+		if err := w.replace(ctx, was, write{Change: was.ChallengeNotice()}); err != nil {
+			return err
+		}
+	}
+	w.invalidateSeen()
+	return errMayBeReplaced
+}
+
 // heartbeat builds the next heartbeat and swaps it into the record.
 func (w *Witness) heartbeat(ctx context.Context, term *leader.Term) error {
 	return w.update(ctx, heartbeatAttempts, func(was witness.ObservedRecord) (write, error) {
+		if err := w.checkRecreation(ctx, term, was); err != nil {
+			return write{}, err
+		}
 		if clusterOf(term.View()).MustRaiseFences(was.Record) {
 			if err := term.RaiseFences(ctx, was.Ceiling); err != nil {
 				return write{}, err

@@ -30,11 +30,6 @@ func (w *Witness) watchOnce() error {
 	if err := w.readAndReconcile(w.ctx); err != nil {
 		return err
 	}
-	if !w.hasSoughtNamesakes {
-		if err := w.checkNamesakes(w.Facts()); err != nil {
-			return err
-		}
-	}
 	w.queryPlatform()
 	// Some servers appear to be gone. An early takeover needs every surviving server to abandon the
 	// old cluster, so probe the voters now to find out whether this server should abandon it.
@@ -98,12 +93,12 @@ func (w *Witness) planTakeover(was witness.ObservedRecord, probe *takeoverProbe)
 	if facts().MustWriteNotice() {
 		return was.Notice(w.settings(), w.cfg.WallClock()), nil
 	}
+	if facts().MustChallengeNotice() {
+		return was.ChallengeNotice(), nil
+	}
 	if facts().MustProbe() {
 		answers := probe.answersFor(was.Record)
 		if facts().MayTakeOver(answers) {
-			if err := w.checkNamesakes(facts()); err != nil {
-				return witness.Change{}, err
-			}
 			w.awaitLocation()
 			return witness.Change{Transition: witness.TakingOver, Record: w.claimOver(was).Record(was.Record, w.settings())}, nil
 		}

@@ -44,7 +44,7 @@ type Witness struct {
 	jobReader    atomic.Pointer[jobReader]        // for the latest term's heartbeats; or nil
 	keeper       atomic.Pointer[lockpages.Keeper] // the latest term's; or nil
 
-	hasSoughtNamesakes bool // checkNamesakes has found none of ours; guarded by callLock
+	recreationLog base.LogLimiter // rate-limits the warning in checkRecreation
 
 	mu           sync.Mutex     // guards the fields below
 	calls        callState      // the results and errors of calls to the store

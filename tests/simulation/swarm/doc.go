@@ -40,7 +40,7 @@
 //	operations.go   fleet-wide operations with the default timeouts
 //	rollout.go      a rolling update that waits for readiness
 //	setup.go        adding, removing and copying a witness
-//	missing.go      a deleted record, and a namesake of the witness's table
+//	missing.go      a deleted record
 //	outages.go      failures that must cost little or nothing
 //	promises.go     events in the recommended setups, each with a time limit
 //	losses.go       such events that destroy a cluster with a witness

@@ -210,7 +210,7 @@ func drawFocus(seed uint64, rng, extra *rand.Rand) swarmFocus {
 		return onDNS
 	}
 	if own := rand.New(rand.NewPCG(seed, 23)); world.OneIn(own, 25) {
-		return world.OneOf(own, onADeletedRecord, onADeletedRecord, onANamesake)
+		return onADeletedRecord
 	}
 	if own := rand.New(rand.NewPCG(seed, 3)); world.OneIn(own, 9) {
 		return world.OneOf(own, onIncidents, onIncidents, onIncidents, onIncidentsWithAWitness, onIncidentsWithAWitness,

@@ -9,29 +9,16 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// A process without Peers only knows what the witness tells it. In these focuses, it finds no
-// record although its cluster is granting locks.
-var (
-	onADeletedRecord = swarmFocus{
-		name:  "a deleted record",
-		fleet: (*Plan).useOnlyTheWitness,
-		steps: func(p *Plan, rng *rand.Rand) {
-			kind := stepKind{name: "the record is deleted, and processes start", do: (*Swarm).deleteRecord}
-			p.addSteps(rng, []stepKind{kind}, []targets{everyOne, everyOne, theLeader}, oneAtATime(1, p.Settings.witnessTimeout+p.Settings.TTL))
-		},
-	}
-
-	onANamesake = swarmFocus{
-		name: "a namesake of the table",
-		fleet: func(p *Plan, rng *rand.Rand) {
-			p.useOnlyTheWitness(rng)
-			p.keepLocks()
-		},
-		steps: func(p *Plan, rng *rand.Rand) {
-			p.addStep(rng, stepKind{name: "a process starts with a new search path", do: (*Swarm).changeSearchPath})
-		},
-	}
-)
+// A process without Peers only knows what the witness tells it. In this focus, it finds no record
+// although its cluster is granting locks.
+var onADeletedRecord = swarmFocus{
+	name:  "a deleted record",
+	fleet: (*Plan).useOnlyTheWitness,
+	steps: func(p *Plan, rng *rand.Rand) {
+		kind := stepKind{name: "the record is deleted, and processes start", do: (*Swarm).deleteRecord}
+		p.addSteps(rng, []stepKind{kind}, []targets{everyOne, everyOne, theLeader}, oneAtATime(1, p.Settings.witnessTimeout+p.Settings.TTL))
+	},
+}
 
 // useOnlyTheWitness gives p in-memory processes that find each other through the witness. It has no
 // jobs and no skewed wall clocks, because a deletion loses the jobs' state and the token ceiling.
@@ -59,26 +46,6 @@ func (s *Swarm) deleteRecord(step swarmStep) {
 			s.Later(world.RandomDuration(step.rng, step.lasts/2), func() { s.RestartInPlace(added, false, 0) })
 		}
 	}
-}
-
-// changeSearchPath starts a process whose table is empty, and has the fleet's table as a namesake.
-// The process must stop, even if it can't reach the fleet at first.
-func (s *Swarm) changeSearchPath(step swarmStep) {
-	s.awaitCalm()
-	r := s.createOutsider(step.rng, copiedService)
-	r.Config.Witness = world.NewTable().Beside(s.Witness.store)
-	s.Host(r).sawOtherRecord.Store(true)
-	s.Record("%s has a new search path", r.Name)
-	if world.OneIn(step.rng, 2) {
-		s.isolate([]*world.Replica{r}, s.Settings.witnessTimeout)
-	}
-	s.Start(r, 0)
-	limit := s.Settings.witnessTimeout + s.Settings.TTL + world.TakeoverSlack
-	if !s.WaitFor(limit, func() bool { return advises(world.NamesakeRemedy)(r) }) {
-		s.Explain([]*world.Replica{r})
-		s.World.Fatalf("a process beside a namesake has not stopped within %s: %s", limit, r.Name)
-	}
-	s.StopForGood(r, true, func() {})
 }
 
 // firstStartLimit returns how long the manual lets a first start take, or 0 if it needs no wait.

@@ -7,12 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// Table is a witness that behaves like a table in a database: it can be dropped, and another schema
-// can have one of the same name. It is safe for concurrent use.
+// Table is a witness that behaves like a table in a database: it can be dropped. It is safe
+// for concurrent use.
 type Table struct {
 	mu     sync.Mutex // guards the fields below
 	rows   map[string]row
@@ -62,24 +61,4 @@ func (t *Table) Swap(ctx context.Context, group, version string, record []byte) 
 	next = strconv.Itoa(t.writes)
 	t.rows[group] = row{slices.Clone(record), next}
 	return next, true, nil
-}
-
-// NamesakeRemedy is the advice that the result of Table.Beside gives for its namesake.
-const NamesakeRemedy = "use the old table"
-
-// Beside returns a witness that uses t, and reports the records of namesake as SQLWitness does.
-func (t *Table) Beside(namesake *Table) distlock.Witness { return tableBeside{t, namesake} }
-
-type tableBeside struct {
-	*Table
-	namesake *Table
-}
-
-func (t tableBeside) Load(ctx context.Context, group string) (record []byte, version string, err error) {
-	if found := base.NamesakeRecords(ctx); found != nil {
-		if other, version, _ := t.namesake.Load(ctx, group); version != "" {
-			found(other, NamesakeRemedy)
-		}
-	}
-	return t.Table.Load(ctx, group)
 }
