@@ -50,19 +50,7 @@ func (pr *Prober) probeQuorum(cluster wire.UUID, before []gossip.Member) quorumP
 			return quorumProbe{QuorumProbe: first}
 		}
 	}
-	s, others := pr.probeVoters(cluster, before)
-	// The voters are only noted once per tick, so they may all have restarted between our join and the
-	// first note. Without voters to probe, we would stay in the cluster forever, and new processes
-	// would join it too. The address book at least has the leader that admitted us. With a DataDir, it
-	// may date from an earlier run instead.
-	if s.Count().All == 0 && pr.identity.Open() && pr.cfg.Dir == "" {
-		servers := pr.rememberedServers()
-		for _, m := range servers {
-			s.members[m.Server] = m
-		}
-		s.Voters = pr.probeMembers(servers)
-	}
-	return pr.completeProbe(s, others)
+	return pr.completeProbe(pr.probeVoters(cluster, before))
 }
 
 // rememberedServers returns the Raft servers in this process's address book, whatever their cluster
@@ -126,7 +114,7 @@ func (pr *Prober) probeVoters(cluster wire.UUID, before []gossip.Member) (quorum
 		voters, others := pr.splitMembers(log.Roles, cluster, before)
 		s := quorumProbe{members: make(map[wire.UUID]gossip.Member), QuorumProbe: rules.QuorumProbe{
 			Cluster: cluster, RunsRaft: pr.raft.Runs(), HasDataDir: pr.cfg.Dir != "", Witnessed: pr.raft.Witnessed(),
-			Votes: log.Roles[pr.identity.ServerID()] == planner.Voter,
+			Votes: log.Roles[pr.identity.ServerID()] == planner.Voter, LacksRoles: len(log.Roles) == 0,
 		}}
 		for _, m := range slices.Concat(voters, others) {
 			s.members[m.Server] = m

@@ -148,7 +148,7 @@ func hasInstance(members []gossip.Member, instance wire.UUID) bool {
 // joining another cluster or by establishing that the current one is gone for good.
 func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []gossip.Member) {
 	r := &dr.recovery
-	if m.MayJoinOtherCluster() {
+	if m.HasNothingToLose() {
 		if dr.tryJoinOtherCluster(cluster) {
 			// The error is ignored because onLoop only fails during shutdown.
 			_ = dr.onLoop(dr.ctx, func() error { r.probing = false; return nil })
@@ -156,7 +156,8 @@ func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []go
 		}
 	}
 	ev := protocol.ClusterEnded{Cluster: cluster, Reason: giveup.None}
-	switch s := dr.prober.probeQuorum(cluster, before); s.Next() {
+	s := dr.prober.probeQuorum(cluster, before)
+	switch s.Next() {
 	case rules.RequestLeaveNotices:
 		dr.prober.askForLeaveNotices()
 	case rules.BelieveEnd:
@@ -166,6 +167,9 @@ func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []go
 		if allAgree {
 			ev.Reason = giveup.MajorityGone
 		}
+	}
+	if ev.Reason == giveup.None && s.FindsNoVoter() && m.HasNothingToLose() && dr.identity.Open() {
+		ev.Reason = giveup.NoVoterKnown
 	}
 	err := dr.onLoop(dr.ctx, func() error {
 		pause := recoverEvery + m.FleetDelay + recoverBackoff*time.Since(m.Now)

@@ -71,3 +71,41 @@ func TestLongAllProcessesRestartWithinASecond(t *testing.T) {
 		}
 	})
 }
+
+// All three processes shut down together. The first to restart joins the last voter just before
+// that one exits, and may never learn who the voters are.
+func TestLongARestartJoinsTheLastVoterAtEveryInstant(t *testing.T) {
+	world.OnlyInLongTier(t)
+	for delay := time.Duration(0); delay <= 400*time.Millisecond; delay += 5 * time.Millisecond {
+		t.Run(delay.String(), func(t *testing.T) {
+			world.Run(t, 1, func(w *world.World) { restartBesideTheLastVoter(w, delay) })
+		})
+	}
+}
+
+// restartBesideTheLastVoter starts a process the given time after the last voter has begun to leave.
+func restartBesideTheLastVoter(w *world.World, delay time.Duration) {
+	w.Add(3, world.DefaultSessionTTL, func(m *world.Member) { m.Config.Expect, m.Config.JoinTimeout = 2, 30*time.Second })
+	w.SetRTT(w.Members, w.Members, world.OneOf(w.Rand, 100*time.Microsecond, time.Millisecond))
+	w.StartVoters(3)
+	order := w.LeaderFirst()
+	last, first, second := order[0], order[1], order[2]
+	w.LeaveInTurn(first, second)
+	join := func(m *world.Member, after time.Duration) {
+		time.Sleep(after)
+		if err := m.Join(context.Background()); err != nil {
+			w.Errorf("%s: Join() = %v, want nil", m.Config.Name, err)
+		}
+	}
+	// Only the slow second process tells the first of the cluster, once the voter has left gossip.
+	w.SetRTT([]*world.Member{second}, []*world.Member{last}, world.OneOf(w.Rand, 10*time.Millisecond, 20*time.Millisecond, 40*time.Millisecond))
+	var restarts sync.WaitGroup
+	restarts.Go(func() { join(second, max(0, delay-100*time.Millisecond)) })
+	restarts.Go(func() { join(first, delay) })
+	w.Succeeds(last.Leave(context.Background()))
+	join(last, 0)
+	restarts.Wait()
+	if !w.T.Failed() {
+		w.Unlock(first.Lock("k"))
+	}
+}

@@ -49,8 +49,15 @@ const (
 
 	// OtherClusterLeads means that this process has had no leader for a SessionTTL, doesn't expect any
 	// voter to come back with a log, and has reached another cluster's leader. See
-	// rules.Member.MayJoinOtherCluster.
+	// rules.Member.HasNothingToLose.
 	OtherClusterLeads
+
+	// NoVoterKnown means that this process has had no leader for a SessionTTL, doesn't expect any voter
+	// to come back with a log, and has no voter to wait for. It may have joined just as the last one
+	// left. It could never prove that cluster gone, and would keep attracting new processes to it.
+	// Abandoning it is as safe as a restart, because the roll call or the record still decides whether
+	// a new cluster may start. See rules.QuorumProbe.FindsNoVoter.
+	NoVoterKnown
 
 	// Reformed means that an operator called Reform on this process to confirm that the unresponsive
 	// members have stopped. See rules.QuorumProbe.CheckReform.
@@ -124,6 +131,7 @@ var table = [numReasons]rule{
 	EndReported:       {text: "another process has reported its end"},
 	EndedWhileStopped: {despiteLeader: true, hasSuccessor: true, text: "it has ended while this process was stopped"},
 	OtherClusterLeads: {hasSuccessor: true, text: "it has no leader, and another cluster has one"},
+	NoVoterKnown:      {notifiesMembers: true, text: "it has no leader, and no voter is known"},
 	Reformed:          {notifiesMembers: true, text: "an operator has called Reform"},
 	ReplacedInWitness: {despiteLeader: true, hasSuccessor: true, text: "the witness names another cluster"},
 	TakesOver:         {despiteLeader: true, text: "this process takes over"},

@@ -21,6 +21,7 @@ func TestCheck(t *testing.T) {
 		EndReported:       {[4]Verdict{P, L, P, P}, false, false},
 		EndedWhileStopped: {[4]Verdict{P, P, P, P}, true, false},
 		OtherClusterLeads: {[4]Verdict{P, L, P, P}, true, false},
+		NoVoterKnown:      {[4]Verdict{P, L, P, P}, false, true},
 		Reformed:          {[4]Verdict{P, L, P, P}, false, true},
 		ReplacedInWitness: {[4]Verdict{P, P, P, O}, true, false},
 		TakesOver:         {[4]Verdict{P, P, P, P}, false, false},

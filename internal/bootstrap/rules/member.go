@@ -87,11 +87,11 @@ func (m Member) Recovery() RecoveryStep {
 	return ProbeVoters
 }
 
-// MayJoinOtherCluster reports whether the member may abandon its cluster for another one whose
-// leader responds (giveup.OtherClusterLeads). This is allowed after a SessionTTL without a leader,
-// when the member's locks have expired and it has nothing to lose. A member of a durable cluster
-// stays, because that cluster can resume with its locks.
-func (m Member) MayJoinOtherCluster() bool {
+// HasNothingToLose reports whether the member may abandon its cluster without proof that it has
+// terminated (giveup.OtherClusterLeads and giveup.NoVoterKnown). This is allowed after a SessionTTL
+// without a leader, when the member's locks have expired. A member of a durable cluster stays,
+// because that cluster can resume with its locks.
+func (m Member) HasNothingToLose() bool {
 	return !m.VotersAreDurable && m.LeaderlessFor >= m.SessionTTL
 }
 

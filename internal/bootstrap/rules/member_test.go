@@ -39,9 +39,9 @@ func TestMember(t *testing.T) {
 func TestReasonsWithoutASurvey(t *testing.T) {
 	reportsEnd := []ProbeResult{{Outcome: TimedOut}, {Outcome: Declined, Welcome: wire.Welcome{Refusal: wire.RefusedClusterEnded}}}
 	for name, c := range map[string]struct{ got, want bool }{
-		"a SessionTTL without a leader (LEADERLESS_STAY)": {Member{LeaderlessFor: sec, SessionTTL: sec}.MayJoinOtherCluster(), true},
-		"its locks may be held":                           {Member{LeaderlessFor: sec - 1, SessionTTL: sec}.MayJoinOtherCluster(), false},
-		"its cluster can resume":                          {Member{LeaderlessFor: sec, SessionTTL: sec, VotersAreDurable: true}.MayJoinOtherCluster(), false},
+		"a SessionTTL without a leader (LEADERLESS_STAY)": {Member{LeaderlessFor: sec, SessionTTL: sec}.HasNothingToLose(), true},
+		"its locks may be held":                           {Member{LeaderlessFor: sec - 1, SessionTTL: sec}.HasNothingToLose(), false},
+		"its cluster can resume":                          {Member{LeaderlessFor: sec, SessionTTL: sec, VotersAreDurable: true}.HasNothingToLose(), false},
 		"a peer reports the end":                          {EndedWhileStopped(reportsEnd, false), true},
 		"but the cluster is in use":                       {EndedWhileStopped(reportsEnd, true), false},
 		"silence is no report":                            {EndedWhileStopped(reportsEnd[:1], false), false},

@@ -36,6 +36,8 @@ type QuorumProbe struct {
 	RunsRaft, Votes, HasDataDir bool // these describe this process
 	Witnessed                   bool // the cluster's leaders need a witness lease
 	InUse                       bool // some member had a leader within the last SessionTTL
+	// LacksRoles means that neither this process nor a voter that responded has a Raft configuration.
+	LacksRoles bool
 
 	Voters  []Probed // the cluster's voters, excluding this process
 	Others  []Probed // the non-voting members; only probed if the voters' results are inconclusive
@@ -65,6 +67,10 @@ func (s QuorumProbe) VotersRun() bool {
 	count := s.Count()
 	return count.MajorityRuns() || !s.ForReform && count.LeavesRecoveryToVoters(s.RunsRaft)
 }
+
+// FindsNoVoter reports whether the process has no voter to wait for: none is unresponsive, and none
+// that responds runs Raft.
+func (s QuorumProbe) FindsNoVoter() bool { return s.LacksRoles && s.Count().Unproven == 0 }
 
 // EndReported reports whether some process claims that the cluster has terminated, and the claim is
 // credible.

@@ -223,3 +223,19 @@ func TestWhatRestartedVotersShow(t *testing.T) {
 		}
 	}
 }
+
+func TestWhoHasNoVoterToWaitFor(t *testing.T) {
+	for name, c := range map[string]struct {
+		probe QuorumProbe
+		want  bool
+	}{
+		"no voter is known":             {QuorumProbe{LacksRoles: true}, true},
+		"a former voter responds":       {QuorumProbe{LacksRoles: true, Voters: []Probed{runningServer("a")}}, true},
+		"a voter is unresponsive":       {QuorumProbe{LacksRoles: true, Voters: []Probed{silentServer("a")}}, false},
+		"a voter has its configuration": {QuorumProbe{Voters: []Probed{runningServer("a")}}, false},
+	} {
+		if got := c.probe.FindsNoVoter(); got != c.want {
+			t.Errorf("%s: FindsNoVoter() = %t, want %t", name, got, c.want)
+		}
+	}
+}
