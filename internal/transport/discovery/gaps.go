@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -14,12 +15,14 @@ import (
 )
 
 // A seed list only rules out another cluster if it is complete. This file decides when a lookup may
-// have omitted an address. A resolver can hide a failure in two ways:
+// have omitted an address. A resolver can hide a failure in three ways:
 //
 //   - It tries a name without a final dot in each search domain. If the right domain fails, it
 //     reports another one's "not found". So only a name with a final dot is known not to exist.
 //   - It asks for IPv4 and IPv6 addresses at once, and reports at most one error. It reports none
 //     if either query found an address. So we ask for each separately.
+//   - If DNS fails, the C resolver goes on to the next source in nsswitch.conf, such as myhostname,
+//     and reports that one's "not found". So Go's resolver must confirm an absence.
 
 // Gap is a reason why a Listing may omit a running process.
 type Gap struct {
@@ -136,7 +139,34 @@ func (s *search) lookUpSeparately(ctx context.Context, host string) ([]netip.Add
 
 // lookUpFamily returns the addresses of host in one IP version, or an error if it finds none.
 func (s *search) lookUpFamily(ctx context.Context, family Family, host string) ([]netip.Addr, error) {
-	ips, err := s.resolver.LookupNetIP(ctx, string(family), host)
+	ips, err := askFamily(ctx, s.resolver, family, host)
+	if s.confirmer != nil && isAbsent(err) {
+		return askFamily(ctx, s.confirmer, family, host)
+	}
+	return ips, err
+}
+
+// confirmerFor returns the resolver that must confirm r's absences, or nil if there is none.
+//
+// Package net doesn't tell whether a lookup used the C resolver, so every absence is confirmed
+// unless r prefers Go's. That only applies to Linux, because elsewhere Go's resolver may not know
+// the system's name servers.
+func confirmerFor(r Resolver) Resolver {
+	system, isSystem := r.(*net.Resolver)
+	switch {
+	case !isSystem || runtime.GOOS != "linux":
+		return nil
+	case system == nil: // package net treats it as the zero Resolver
+		return &net.Resolver{PreferGo: true}
+	case system.PreferGo:
+		return nil
+	}
+	return &net.Resolver{PreferGo: true, Dial: system.Dial} //nolint:forbidigo // passes on how the application reaches DNS
+}
+
+// askFamily is like lookUpFamily, but only asks r.
+func askFamily(ctx context.Context, r Resolver, family Family, host string) ([]netip.Addr, error) {
+	ips, err := r.LookupNetIP(ctx, string(family), host)
 	// Go returns an AddrError if /etc/hosts only has the other version.
 	if err != nil && !errors.As(err, new(*net.AddrError)) {
 		return nil, err

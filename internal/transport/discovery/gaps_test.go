@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -165,5 +166,54 @@ func TestGoResolverHidesNoServerFailure(t *testing.T) {
 	l, _ := Seeds(t.Context(), nil, []string{"shop.test.:7950", "gone.test.:7950"}, nil, resolver)(t.Context())
 	if gaps := l.GapsFor(own4); len(gaps) != 1 || !strings.Contains(gaps[0], "shop.test.") {
 		t.Errorf("got the gaps %q, want only one for shop.test.", gaps)
+	}
+}
+
+// The first resolver stands for the C resolver, which reports a DNS outage as "not found".
+func TestAnAbsenceIsConfirmed(t *testing.T) {
+	for name, c := range map[string]struct {
+		first, second []string // nil if the name doesn't exist
+		found         int
+		isComplete    bool // to a process with an IPv4 address
+	}{
+		"both agree":                  {isComplete: true},
+		"outage":                      {second: down},
+		"only DNS has the name":       {second: []string{"10.0.0.1"}, found: 1, isComplete: true},
+		"another source has the name": {first: []string{"10.0.0.1"}, isComplete: true, found: 1},
+		"the same, in an outage":      {first: []string{"10.0.0.1"}, second: down, found: 1, isComplete: true},
+	} {
+		zoneOf := func(records []string) *zone {
+			if records == nil {
+				return &zone{}
+			}
+			return &zone{names{"shop.": records}}
+		}
+		s := newSearch(nil, zoneOf(c.first))
+		s.confirmer = zoneOf(c.second)
+		found, err := s.peer(t.Context(), "shop.:1")
+		l := Listing{Gaps: s.gaps}
+		for _, addr := range found {
+			l.Addrs = append(l.Addrs, addr.String())
+		}
+		isComplete := gapIn("shop.:1", found, err) == "" && len(l.GapsFor(own4)) == 0
+		if len(found) != c.found || isComplete != c.isComplete {
+			t.Errorf("%s: got %v, the error %v and the gaps %v, want %+v", name, found, err, s.gaps, c)
+		}
+	}
+}
+
+func TestGosResolverConfirmsTheSystemsOnLinux(t *testing.T) {
+	own := serveNames(t, map[string][]string{"shop.test.": {"10.0.0.1"}})
+	if got := newSearch(nil, own).confirmer; got != nil {
+		t.Errorf("Go's resolver is confirmed by %v, want it to be asked only once", got)
+	}
+	for _, system := range []Resolver{nil, (*net.Resolver)(nil), &net.Resolver{Dial: own.Dial}} {
+		got, _ := newSearch(nil, system).confirmer.(*net.Resolver)
+		if confirms := got != nil && got.PreferGo; confirms != (runtime.GOOS == "linux") {
+			t.Fatalf("%v is confirmed by %v, want Go's resolver on Linux only", system, got)
+		}
+		if r, _ := system.(*net.Resolver); r != nil && got != nil && got.Dial == nil {
+			t.Error("the confirmation bypasses the application's Dial")
+		}
 	}
 }

@@ -146,10 +146,11 @@ func (f *errorList) err(what string) error {
 
 // search is the state of one Resolve call.
 type search struct {
-	spawner  *base.Spawner
-	resolver Resolver
-	slots    chan struct{} // semaphore that allows maxLookups concurrent lookups
-	targets  atomic.Int64  // SRV targets seen, including those beyond maxTargets
+	spawner   *base.Spawner
+	resolver  Resolver
+	confirmer Resolver      // asked if resolver finds no address; may be nil
+	slots     chan struct{} // semaphore that allows maxLookups concurrent lookups
+	targets   atomic.Int64  // SRV targets seen, including those beyond maxTargets
 
 	mu   sync.Mutex // guards gaps until resolveEach returns
 	gaps []Gap
@@ -160,7 +161,7 @@ func newSearch(spawner *base.Spawner, resolver Resolver) *search {
 	if resolver == nil {
 		resolver = net.DefaultResolver
 	}
-	return &search{spawner: spawner, resolver: resolver, slots: make(chan struct{}, maxLookups)}
+	return &search{spawner: spawner, resolver: resolver, confirmer: confirmerFor(resolver), slots: make(chan struct{}, maxLookups)}
 }
 
 func (s *search) addGap(gap Gap) {
