@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// onlyP256 accepts streams like a process with GODEBUG=fips140=only.
+// onlyP256 accepts streams like a process whose CurvePreferences list only P-256.
 type onlyP256 struct{ provider }
 
 func (onlyP256) accepting(*incoming) *tls.Config {

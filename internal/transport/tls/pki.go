@@ -6,6 +6,7 @@ import (
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
+	"crypto/mldsa"
 	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
@@ -107,7 +108,7 @@ func (k remoteKey) SignMessage(rand io.Reader, message []byte, opts crypto.Signe
 // waitingKey wraps key in a remoteKey, unless its type is from the standard library.
 func waitingKey(key crypto.PrivateKey, wait func() (end func())) crypto.PrivateKey {
 	switch key := key.(type) {
-	case *ecdsa.PrivateKey, *rsa.PrivateKey, ed25519.PrivateKey:
+	case *ecdsa.PrivateKey, *rsa.PrivateKey, ed25519.PrivateKey, *mldsa.PrivateKey:
 		return key
 	case crypto.Signer:
 		return remoteKey{key, wait}
@@ -305,10 +306,7 @@ func (p *pki) own() (*tls.Certificate, error) {
 	if p.given.GetClientCertificate == nil {
 		return &p.given.Certificates[0], nil
 	}
-	cert, err := p.given.GetClientCertificate(&tls.CertificateRequestInfo{
-		Version: tls.VersionTLS13, SignatureSchemes: []tls.SignatureScheme{tls.ECDSAWithP256AndSHA256, tls.ECDSAWithP384AndSHA384, tls.Ed25519,
-			tls.PSSWithSHA256, tls.PSSWithSHA384, tls.PSSWithSHA512},
-	})
+	cert, err := p.given.GetClientCertificate(anyCertificate())
 	if err != nil {
 		return nil, fmt.Errorf("GetClientCertificate: %w", err)
 	}

@@ -2,7 +2,6 @@ package tls
 
 import (
 	"cmp"
-	"crypto/ecdh"
 	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
@@ -25,9 +24,13 @@ const protocol = "distlock/1"
 const (
 	// maxChain is the maximum number of certificates in a peer's chain. It allows for a leaf,
 	// intermediate CAs and the root, which some servers also send.
-	maxChain     = 8
-	maxRSABits   = 8192     // size limit for each RSA key; other key types have fixed sizes
-	maxHandshake = 32 << 10 // limit on the bytes read from an unauthenticated peer
+	maxChain      = 8
+	maxChainBytes = 32 << 10 // for all those certificates in DER; one with ML-DSA-87 has 7.5 kB
+	maxRSABits    = 8192     // size limit for each RSA key; other key types have fixed sizes
+
+	// maxHandshake limits the bytes read from an unauthenticated peer. Besides the chain, it has room
+	// for two ClientHellos, an ML-DSA-87 signature and the peer's greeting.
+	maxHandshake = maxChainBytes + 12<<10
 
 	// maxClientHello limits the size of the first message, in bytes, which is read before any CPU
 	// budget applies. A member's ClientHello is about 1,600 bytes.
@@ -231,12 +234,9 @@ func (c *Credentials) config(conf *tls.Config, self Subject) (*tls.Config, error
 }
 
 // defaultCurves returns only cheap key exchanges, because the dialer picks one and may be an
-// attacker. P-521, for example, costs five times as much as these. Under GODEBUG=fips140=only it
-// returns just P-256, because that mode forbids X25519, and every default list includes P-256.
+// attacker. P-521, for example, costs five times as much as these. crypto/tls drops those that
+// GODEBUG's fips140 or tlskex forbid, and neither forbids the first.
 func defaultCurves() []tls.CurveID {
-	if _, err := ecdh.X25519().NewPublicKey(make([]byte, 32)); err != nil {
-		return []tls.CurveID{tls.CurveP256}
-	}
 	return []tls.CurveID{tls.X25519MLKEM768, tls.X25519, tls.CurveP256}
 }
 
@@ -247,15 +247,28 @@ func (c *Credentials) verify(chain []*x509.Certificate, server bool, in *incomin
 		err = errors.New("there is none")
 	case n > maxChain:
 		err = fmt.Errorf("its chain has %d certificates; the maximum is %d", n, maxChain)
+	case sizeOf(chain) > maxChainBytes:
+		err = fmt.Errorf("its chain has %d bytes; the maximum is %d, so use fewer intermediate CAs", sizeOf(chain), maxChainBytes)
 	case slices.ContainsFunc(chain, hasLargeKey):
 		err = errLargeKey
 	default:
 		paths, err = c.provider.verify(chain, server, in)
 	}
+	if err == nil {
+		paths, err = allowedPaths(paths)
+	}
 	if err != nil {
 		return nil, &certificateError{err}
 	}
 	return paths, nil
+}
+
+// sizeOf returns the size of chain in DER, in bytes.
+func sizeOf(chain []*x509.Certificate) (size int) {
+	for _, cert := range chain {
+		size += len(cert.Raw)
+	}
+	return size
 }
 
 var errLargeKey = fmt.Errorf("the chain has an RSA key of more than %d bits", maxRSABits)
