@@ -11,7 +11,7 @@ RUN CGO_ENABLED=0 go build -o /shop ./examples/http
 RUN mkdir /data
 
 # This image has no shell or other tools. Its nonroot user has UID 65532.
-FROM gcr.io/distroless/static-debian12:nonroot
+FROM gcr.io/distroless/static-debian13:nonroot
 COPY --from=build /shop /shop
 COPY --from=build --chown=65532:65532 /data /data
 USER 65532:65532

@@ -14,7 +14,7 @@ RUN CGO_ENABLED=0 go build -C contrib/kubewitness -o /shop ./example
 RUN CGO_ENABLED=0 go build -o /distlock ./cmd/distlock
 
 # This image has no shell or other tools. Its nonroot user has UID 65532.
-FROM gcr.io/distroless/static-debian12:nonroot
+FROM gcr.io/distroless/static-debian13:nonroot
 COPY --from=build /shop /shop
 # The CLI is for "kubectl exec" and examples/kubernetes/job.yaml.
 COPY --from=build /distlock /distlock
