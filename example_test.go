@@ -99,7 +99,7 @@ func ExampleCluster_LeaveWhenDone() {
 }
 
 func ExampleCluster_Handler() {
-	cluster := join() // sets neither Operator nor OpenDashboard, so nobody may see the dashboard
+	cluster := join() // sets neither Operator nor OpenDashboard, so only the probes answer
 	defer cluster.Close()
 	mux := http.NewServeMux()
 	mux.Handle("/debug/locks/", cluster.Handler())
@@ -117,7 +117,7 @@ func ExampleCluster_Handler() {
 	// Output:
 	// /debug/locks/ 403 Forbidden
 	// /debug/locks/livez 200 OK
-	// /debug/locks/metrics 200 OK
+	// /debug/locks/metrics 403 Forbidden
 }
 
 // Wait bounds the time to acquire the lock, not the time it is held.

@@ -4,6 +4,9 @@
 //
 // You only need this package if you already have a registry, since [distlock.Cluster.Handler]
 // serves the same metrics. Don't scrape both, or sums will count every process twice.
+//
+// The collector needs no password, because it doesn't ask [distlock.Config.Operator]. Any client of
+// your registry's endpoint can see the metrics, which include the keys of jobs.
 package distlockprom
 
 import (

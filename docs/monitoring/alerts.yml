@@ -9,6 +9,20 @@
 groups:
   - name: distlock
     rules:
+      # A refused scrape exports nothing, so only "up" shows it. The three lines recognize a target by
+      # the name of its job, by its own past, and by a cluster that has vanished from its job.
+      - alert: DistlockScrapeFails
+        expr: >-
+          up{job=~".*distlock.*"} == 0
+          or up == 0 and on (job, instance) present_over_time(distlock_info[7d])
+          or up == 0 and on (namespace, job) (present_over_time(distlock_info[7d]) unless on (namespace, job, group) distlock_info)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Prometheus cannot scrape {{ $labels.instance }} of job {{ $labels.job }}, so the other alerts miss that process.'
+          description: Look up the error on the Targets page. After a 401 or 403, give Prometheus a password that Config.Operator accepts for /metrics. Otherwise check that the process runs and is reachable.
+
       - alert: DistlockNoLeader
         expr: sum by (namespace, group) (distlock_leader and present_over_time(distlock_leader[90s])) == 0
         for: 30s

@@ -2,6 +2,69 @@
 rule_files: [alerts.yml]
 evaluation_interval: 15s
 tests:
+  - name: A job named after the library alerts even if no scrape ever succeeded, but not for a restart.
+    interval: 1m
+    input_series:
+      - series: up{job="shop-distlock", instance="shop-1"}
+        values: 0+0x20
+      - series: up{job="shop-distlock", instance="shop-2"}
+        values: 1 0 0 0 1+0x16
+      - series: up{job="printer", instance="printer-1"}
+        values: 0+0x20
+    alert_rule_test:
+      - {eval_time: 4m, alertname: DistlockScrapeFails, exp_alerts: []}
+      - eval_time: 10m
+        alertname: DistlockScrapeFails
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop-distlock, instance: shop-1}
+            exp_annotations:
+              summary: Prometheus cannot scrape shop-1 of job shop-distlock, so the other alerts miss that process.
+              description: Look up the error on the Targets page. After a 401 or 403, give Prometheus a password that Config.Operator accepts for /metrics. Otherwise check that the process runs and is reachable.
+
+  - name: In any job, a process that used to be scraped alerts, and another program does not.
+    interval: 1m
+    input_series:
+      - series: up{job="hosts", instance="shop-1"}
+        values: 1 1 0+0x60
+      - series: distlock_info{job="hosts", instance="shop-1", group="shop"}
+        values: 1 1 stale
+      - series: up{job="hosts", instance="shop-2"}
+        values: 1+0x62
+      - series: distlock_info{job="hosts", instance="shop-2", group="shop"}
+        values: 1+0x62
+      - series: up{job="hosts", instance="printer-1"}
+        values: 0+0x62
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: DistlockScrapeFails
+        exp_alerts:
+          - exp_labels: {severity: warning, job: hosts, instance: shop-1}
+            exp_annotations:
+              summary: Prometheus cannot scrape shop-1 of job hosts, so the other alerts miss that process.
+              description: Look up the error on the Targets page. After a 401 or 403, give Prometheus a password that Config.Operator accepts for /metrics. Otherwise check that the process runs and is reachable.
+
+  - name: A rollout replaces the pods with ones that refuse the scrape.
+    interval: 1m
+    input_series:
+      - series: up{namespace="prod", job="pods", instance="old"}
+        values: 1 1 stale
+      - series: distlock_info{namespace="prod", job="pods", instance="old", group="shop"}
+        values: 1 1 stale
+      - series: up{namespace="prod", job="pods", instance="new"}
+        values: _ _ 0+0x60
+      - series: distlock_info{namespace="test", job="pods", instance="other", group="shop"}
+        values: 1+0x62
+      - series: up{namespace="office", job="pods", instance="printer-1"}
+        values: 0+0x62
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: DistlockScrapeFails
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: prod, job: pods, instance: new}
+            exp_annotations:
+              summary: Prometheus cannot scrape new of job pods, so the other alerts miss that process.
+              description: Look up the error on the Targets page. After a 401 or 403, give Prometheus a password that Config.Operator accepts for /metrics. Otherwise check that the process runs and is reachable.
+
   - name: An election is no alert, and the leader of another group does not count.
     interval: 15s
     input_series:

@@ -10,7 +10,8 @@
 // Then order from any process: curl -X POST 127.0.0.1:8081/order. You can stop any one process with
 // Ctrl-C. To run a single shop, pass -expect 1 instead of -peers.
 //
-// The -status address also serves the dashboard. To log in, set SHOP_ADMIN_PASSWORD.
+// The -status address also serves the dashboard, /status and /metrics. To log in, set
+// SHOP_ADMIN_PASSWORD. For Prometheus, set SHOP_METRICS_PASSWORD, which opens only /metrics.
 //
 // Flag defaults come from distlock.ConfigFromEnv. See examples/service for a shorter program
 // without flags.
@@ -55,8 +56,8 @@ func run(order func(distlock.Locker) http.Handler) {
 	// The secret isn't a flag because any user can see flags in the process list. A trailing newline
 	// is preserved for compatibility with shops that are already running.
 	cfg.Secret = cmp.Or(os.Getenv("DISTLOCK_SECRET"), cfg.Secret)
-	if password := os.Getenv("SHOP_ADMIN_PASSWORD"); password != "" {
-		cfg.Operator = operator(password)
+	if os.Getenv("SHOP_ADMIN_PASSWORD") != "" || os.Getenv("SHOP_METRICS_PASSWORD") != "" {
+		cfg.Operator = operator
 	}
 	flag.StringVar(&cfg.Name, "name", cfg.Name, "this shop's name in the cluster (default: hostname and port)")
 	flag.StringVar(&cfg.Zone, "zone", cfg.Zone, "this shop's zone; voters are spread across zones")
@@ -67,7 +68,7 @@ func run(order func(distlock.Locker) http.Handler) {
 	flag.DurationVar(&cfg.JoinTimeout, "join", cmp.Or(cfg.JoinTimeout, defaultJoin), "how long to wait for the other shops")
 	peers := flag.String("peers", "", "comma-separated -bind addresses or DNS names of the other shops")
 	web := flag.String("http", "127.0.0.1:8081", "listen address for the shop; also serves /startupz, /livez and /readyz")
-	status := flag.String("status", "127.0.0.1:0", "private listen address for /startupz, /livez, /readyz and /status; port 0 picks a free port")
+	status := flag.String("status", "127.0.0.1:0", "private listen address for /startupz, /livez, /readyz, /metrics and the dashboard; port 0 picks a free port")
 	grace := flag.Duration("grace", 20*time.Second, "time to drain in-flight requests on SIGTERM; shutdown takes up to 15s longer")
 	check := flag.String("check", "", "print the responses of these comma-separated URLs and exit, failing unless all return 200 (a health check for images without curl)")
 	flag.Parse()
@@ -149,7 +150,8 @@ func awaitCluster(ctx context.Context, locker *distlock.Cluster, limit time.Dura
 	return err
 }
 
-// withoutReason hides why a health check fails, because the reason names other processes.
+// withoutReason hides why a health check fails, because the reason names other processes. The
+// handler shows it to every client if DISTLOCK_OPEN_DASHBOARD is set for the private port.
 func withoutReason(health http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		health.ServeHTTP(&silentFailure{ResponseWriter: w}, r)
@@ -217,13 +219,16 @@ func get(url string) error {
 	return nil
 }
 
-// operator returns a Config.Operator that accepts any username with the given password.
-func operator(want string) func(*http.Request) (string, error) {
-	return func(r *http.Request) (string, error) {
-		name, password, _ := r.BasicAuth()
-		if subtle.ConstantTimeCompare([]byte(password), []byte(want)) != 1 {
-			return "", errors.New("enter your name and the service's SHOP_ADMIN_PASSWORD")
-		}
+// operator accepts any username with SHOP_ADMIN_PASSWORD. Prometheus gets SHOP_METRICS_PASSWORD,
+// which opens only /metrics. An empty password opens nothing.
+func operator(r *http.Request) (string, error) {
+	name, password, _ := r.BasicAuth()
+	matches := func(variable string) bool {
+		return password != "" && subtle.ConstantTimeCompare([]byte(password), []byte(os.Getenv(variable))) == 1
+	}
+	// Compare the whole path, because /metrics/?endpoint=keys is another endpoint.
+	if matches("SHOP_ADMIN_PASSWORD") || r.URL.Path == "/metrics" && matches("SHOP_METRICS_PASSWORD") {
 		return name, nil
 	}
+	return "", errors.New("enter your name and the service's SHOP_ADMIN_PASSWORD")
 }

@@ -25,6 +25,30 @@ func TestCustomersSeeNoReasonOfAFailedCheck(t *testing.T) {
 	}
 }
 
+func TestTheMetricsPasswordOpensOnlyTheMetrics(t *testing.T) {
+	t.Setenv("SHOP_ADMIN_PASSWORD", "admin")
+	for _, c := range []struct {
+		configured, password, target string
+		isAccepted                   bool
+	}{
+		{"scraper", "scraper", "/metrics", true},
+		{"scraper", "admin", "/metrics", true},
+		{"scraper", "wrong", "/metrics", false},
+		{"scraper", "scraper", "/status", false},
+		{"scraper", "scraper", "/readyz", false},
+		{"scraper", "scraper", "/metrics/?endpoint=keys", false},
+		{"scraper", "scraper", "/unlock?endpoint=metrics", false},
+		{"", "", "/metrics", false},
+	} {
+		t.Setenv("SHOP_METRICS_PASSWORD", c.configured)
+		r := httptest.NewRequest(http.MethodGet, c.target, nil)
+		r.SetBasicAuth("prometheus", c.password)
+		if _, err := operator(r); (err == nil) != c.isAccepted {
+			t.Errorf("operator() = %v, want %+v", err, c)
+		}
+	}
+}
+
 func TestCustomersSeeNoReasonOfAFailedOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ended, cancel := context.WithCancel(t.Context())

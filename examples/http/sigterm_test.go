@@ -65,10 +65,15 @@ func TestOnlyProbesArePublic(t *testing.T) {
 	shop := start(t, "main", addrs[0], "-bind", addrs[1])
 	shop.waitUntilServing(t)
 	for _, url := range []string{
-		shop.status + "/startupz", shop.status + "/readyz", shop.status + "/livez", shop.status + "/status",
+		shop.status + "/startupz", shop.status + "/readyz", shop.status + "/livez",
 		shop.web + "/readyz", shop.web + "/livez",
 	} {
 		within(t, 5*time.Second, url+" responds with 200", func() bool { return get("http://"+url) == nil })
+	}
+	for _, url := range []string{shop.status + "/status", shop.status + "/metrics"} {
+		if err := get("http://" + url); err == nil || !strings.Contains(err.Error(), "403 Forbidden") {
+			t.Errorf("%s: got %v, want 403", url, err)
+		}
 	}
 	for _, url := range []string{shop.status + "/nowhere", shop.web + "/status", shop.web + "/keys", shop.web + "/"} {
 		if err := get("http://" + url); err == nil || !strings.Contains(err.Error(), "404 Not Found") {

@@ -63,6 +63,12 @@ spec:
                   name: shop-locks
                   key: admin-password
                   optional: true
+            - name: SHOP_METRICS_PASSWORD # required for Prometheus; opens only /metrics
+              valueFrom:
+                secretKeyRef:
+                  name: shop-locks
+                  key: metrics-password
+                  optional: true
             - name: GOMEMLIMIT # 90% of the memory limit; change both together
               value: 230MiB
           ports:

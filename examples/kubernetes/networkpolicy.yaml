@@ -28,7 +28,7 @@ spec:
         - podSelector: # client pods, as in job.yaml
             matchLabels:
               shop-locks: client
-    - from: # Prometheus, which can also see the dashboard; adjust both labels
+    - from: # Prometheus; adjust both labels
         - namespaceSelector:
             matchLabels:
               kubernetes.io/metadata.name: monitoring

@@ -129,6 +129,12 @@ spec:
                   name: shop-locks
                   key: admin-password
                   optional: true
+            - name: SHOP_METRICS_PASSWORD # required for Prometheus; opens only /metrics
+              valueFrom:
+                secretKeyRef:
+                  name: shop-locks
+                  key: metrics-password
+                  optional: true
             - name: POD_NAME
               valueFrom:
                 fieldRef:

@@ -7,6 +7,8 @@
 #   nomad var put nomad/jobs/shop secret="$(openssl rand -base64 32)" dsn="$DSN" password="$PASSWORD"
 #   nomad job run -var image=registry.example/shop:1 shop.nomad.hcl
 #
+# For Prometheus, also store the item "metrics": a password that opens only /metrics.
+#
 # To update the shops one at a time:
 #
 #   nomad job run -var image=registry.example/shop:2 shop.nomad.hcl
@@ -30,7 +32,7 @@ job "shop" {
     network {
       port "locks" { static = 7950 } # TCP and UDP
       port "http" { static = 8080 }
-      port "admin" { static = 8090 } # the dashboard and metrics, so keep it private
+      port "admin" { static = 8090 } # the probes, the dashboard and the metrics
     }
 
     # Nomad unregisters a shop first, so give your proxy time to notice before the signal.
@@ -88,6 +90,7 @@ job "shop" {
           DISTLOCK_SECRET={{ .secret.Value | toJSON }}
           SHOP_DSN={{ .dsn.Value | toJSON }}
           SHOP_ADMIN_PASSWORD={{ .password.Value | toJSON }}
+          {{ with .metrics }}SHOP_METRICS_PASSWORD={{ .Value | toJSON }}{{ end }}
           {{ end }}
         END
       }

@@ -135,11 +135,14 @@ func (s *service) terminate(t *testing.T) {
 func TestServesAndStops(t *testing.T) {
 	t.Parallel()
 	const ttl = "DISTLOCK_SESSION_TTL=1m" // outlasts a stall
-	s := start(t, "127.0.0.1:0", "SHOP_ADMIN_PASSWORD=pw", ttl)
+	s := start(t, "127.0.0.1:0", "SHOP_ADMIN_PASSWORD=pw", "SHOP_METRICS_PASSWORD=scraper", ttl)
 	s.awaitAnswer(t, "GET", s.admin+"/readyz", 200, "")
 	s.awaitAnswer(t, "POST", s.shop+"/order", 200, "sold under fence")
 	s.awaitAnswer(t, "GET", s.shop+"/status", 404, "")
 	s.awaitAnswer(t, "GET", s.admin+"/keys", 401, "SHOP_ADMIN_PASSWORD")
+	s.awaitAnswer(t, "GET", s.admin+"/metrics", 401, "")
+	s.awaitAnswer(t, "GET", "prometheus:scraper@"+s.admin+"/metrics", 200, "distlock_ready")
+	s.awaitAnswer(t, "GET", "prometheus:scraper@"+s.admin+"/metrics/?endpoint=keys", 401, "")
 	s.awaitAnswer(t, "GET", "anna:pw@"+s.admin+"/keys", 200, "mailer")
 	s.await(t, "the singleton runs", s.sendsMail)
 	s.awaitAnswer(t, "GET", "anna:pw@"+s.admin+"/overview", 200, `"in_use":true`)
@@ -192,9 +195,10 @@ func TestNobodyOperatesWithoutAPassword(t *testing.T) {
 func TestIsAliveWhileItJoins(t *testing.T) {
 	t.Parallel()
 	missing := testport.ServiceExample.Pick(t, 1)[0]
-	s := start(t, "127.0.0.1:0", "DISTLOCK_PEERS="+missing, "DISTLOCK_EXPECT=2")
+	s := start(t, "127.0.0.1:0", "DISTLOCK_PEERS="+missing, "DISTLOCK_EXPECT=2", "SHOP_ADMIN_PASSWORD=pw")
 	s.awaitAnswer(t, "GET", s.admin+"/livez", 200, "")
-	s.awaitAnswer(t, "GET", s.admin+"/readyz", 503, missing)
+	s.awaitAnswer(t, "GET", s.admin+"/readyz", 503, "the reason is in this process's log")
+	s.awaitAnswer(t, "GET", "anna:pw@"+s.admin+"/readyz", 503, missing)
 }
 
 func TestFailsWithTheCause(t *testing.T) {

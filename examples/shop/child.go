@@ -95,9 +95,14 @@ func (s start) serve(ctx context.Context, f *fault) (err error) {
 		}
 		shop.locks = cluster
 		// This listener is public, so it must not serve the dashboard, which reveals keys.
-		for _, path := range []string{"/startupz", "/livez", "/readyz", "/status"} {
+		for _, path := range []string{"/startupz", "/livez", "/readyz"} {
 			mux.Handle(path, cluster.Handler())
 		}
+		// The parent chooses whom to pause. It doesn't need the rest of Status, which is private.
+		mux.HandleFunc("/role", func(w http.ResponseWriter, _ *http.Request) {
+			s := cluster.Status()
+			_ = json.NewEncoder(w).Encode(role{s.Role, s.Leader, s.Ready}) // the parent reports a broken response
+		})
 	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -86,9 +86,16 @@ func shopWithRole(ctx context.Context, leads bool, shops []*process) (*process, 
 	return nil, nil
 }
 
+// role is the part of a shop's Status that the parent needs.
+type role struct {
+	Role   distlock.Role
+	Leader string
+	Ready  bool
+}
+
 // status returns p's view of the cluster.
-func (p *process) status(ctx context.Context) (s distlock.Status, err error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.addr+"/status", nil)
+func (p *process) status(ctx context.Context) (s role, err error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.addr+"/role", nil)
 	if err != nil {
 		return s, err
 	}

@@ -3,6 +3,8 @@ package dashboard_test
 import (
 	"context"
 	"errors"
+	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,11 +12,15 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/harness/webtest"
+	"github.com/godistlock/distlock/internal/sim/simhost"
+	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
-// Metrics are labelled with the names of jobs, which the alerts need.
-func TestOpenEndpointsShowNoKeysOrJobErrors(t *testing.T) {
+func TestAnonymousClientsSeeNoKeysOrJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distlocktest.New(t, 3, func(_ int, cfg *distlock.Config) { cfg.OpenDashboard = false })
 		m := c.Member(c.Leader())
@@ -25,11 +31,11 @@ func TestOpenEndpointsShowNoKeysOrJobErrors(t *testing.T) {
 		requests(10, time.Second, func(i int) { c.Member(i%3).Lock(t.Context(), "customer-2", distlock.Wait(5*time.Second)) })
 		check := func(isOutage bool) {
 			for path, status := range map[string]int{
-				"metrics": 200, "status": 200, "livez": 200, "readyz": 200, "startupz": 200,
+				"metrics": 403, "status": 403, "livez": 200, "readyz": 200, "startupz": 200,
 				"": 403, "overview": 403, "keys": 403, "jobs?last_known=1": 403, "nowhere": 404,
 			} {
 				w := webtest.Send(m.Handler(), "GET /"+path)
-				leaks := strings.Contains(w.Body.String(), "customer-") || path != "metrics" && strings.Contains(w.Body.String(), "job-name")
+				leaks := strings.Contains(w.Body.String(), "customer-") || strings.Contains(w.Body.String(), "job-name")
 				if isOutage && path == "readyz" {
 					status = 503
 				}
@@ -44,5 +50,49 @@ func TestOpenEndpointsShowNoKeysOrJobErrors(t *testing.T) {
 		c.Pause((leader + 2) % 3)
 		time.Sleep(time.Minute)
 		check(true)
+	})
+}
+
+// deniedWitness fails like a database that rejects the application's password.
+type deniedWitness struct{ distlock.Witness }
+
+const databaseError = "cannot connect to db.internal as shop"
+
+func (deniedWitness) Load(context.Context, string) ([]byte, string, error) {
+	return nil, "", errors.New(databaseError)
+}
+
+func TestOnlyAnOperatorAndTheLogTellWhyARolloutStalls(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		host := simhost.Host{Net: simnet.New(1), IP: "10.0.0.1", Clock: simhost.NewClock()}
+		log := new(fixture.Log)
+		c, err := testhook.Start(distlock.Config{
+			Bind: "10.0.0.1:7950", Group: "shop", Insecure: true, Witness: deniedWitness{}, Logger: log.Logger(),
+			Operator: func(r *http.Request) (string, error) {
+				if name := r.Header.Get("User"); name != "" {
+					return name, nil
+				}
+				return "", errors.New("please log in")
+			},
+		}, testhook.Environment{Network: host.NewInstance(), Clock: host.Clock, Machine: host.Machine()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		for range 90 { // as the kubelet does
+			webtest.Send(c.Handler(), "GET /startupz")
+			time.Sleep(time.Second)
+		}
+		for _, request := range []string{"GET /status", "GET /readyz", "GET /startupz"} {
+			if body := webtest.Send(c.Handler(), request).Body.String(); strings.Contains(body, "db.internal") {
+				t.Errorf("%s without a login = %q, want no error of the witness", request, body)
+			}
+			if body := webtest.Send(c.Handler(), request, "User: anna").Body.String(); !strings.Contains(body, databaseError) {
+				t.Errorf("%s with a login = %q, want the witness's error", request, body)
+			}
+		}
+		if !regexp.MustCompile(`level=WARN .*msg="a probe keeps failing.*probe=startupz.*` + databaseError).MatchString(log.String()) {
+			t.Errorf("got the log\n%swant a warning with the probe's reason", log)
+		}
 	})
 }

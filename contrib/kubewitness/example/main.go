@@ -6,6 +6,7 @@
 //	SHOP_HTTP=:8080
 //	SHOP_ADMIN=:8090
 //	SHOP_ADMIN_PASSWORD=…
+//	SHOP_METRICS_PASSWORD=…
 //
 // Outside a pod, set DISTLOCK_EXPECT=1 to run a single process.
 //
@@ -78,15 +79,18 @@ func main() {
 	}
 }
 
-// operator accepts any username with SHOP_ADMIN_PASSWORD. If that is empty, it rejects everyone.
+// operator accepts any username with SHOP_ADMIN_PASSWORD. Prometheus gets SHOP_METRICS_PASSWORD,
+// which opens only /metrics. An empty password opens nothing.
 func operator(r *http.Request) (string, error) {
 	name, password, _ := r.BasicAuth()
-	want := os.Getenv("SHOP_ADMIN_PASSWORD")
-	matches := subtle.ConstantTimeCompare([]byte(password), []byte(want)) == 1
-	if want == "" || !matches {
-		return "", errors.New("enter your name and the service's SHOP_ADMIN_PASSWORD")
+	matches := func(variable string) bool {
+		return password != "" && subtle.ConstantTimeCompare([]byte(password), []byte(os.Getenv(variable))) == 1
 	}
-	return name, nil
+	// Compare the whole path, because /metrics/?endpoint=keys is another endpoint.
+	if matches("SHOP_ADMIN_PASSWORD") || r.URL.Path == "/metrics" && matches("SHOP_METRICS_PASSWORD") {
+		return name, nil
+	}
+	return "", errors.New("enter your name and the service's SHOP_ADMIN_PASSWORD")
 }
 
 // routes returns the public handler. The pod keeps receiving traffic while the cluster has no

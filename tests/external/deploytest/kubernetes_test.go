@@ -242,7 +242,7 @@ var flagOf = map[string]string{
 	"DISTLOCK_NAME": "name", "DISTLOCK_ZONE": "zone", "DISTLOCK_GROUP": "group", "DISTLOCK_BIND": "bind",
 	"DISTLOCK_PEERS": "peers", "DISTLOCK_EXPECT": "expect", "DISTLOCK_DATA_DIR": "data",
 	"DISTLOCK_WITNESS_TIMEOUT": "witness-timeout", secretName: "secret",
-	"SHOP_HTTP": "http", "SHOP_ADMIN": "status", "SHOP_ADMIN_PASSWORD": "password",
+	"SHOP_HTTP": "http", "SHOP_ADMIN": "status", "SHOP_ADMIN_PASSWORD": "password", "SHOP_METRICS_PASSWORD": "metrics-password",
 }
 
 // settings returns what the shop's flags and variables say. A flag overrides its variable.
