@@ -185,7 +185,8 @@ func TestASaleThatBeganIsNotAnsweredWith503(t *testing.T) {
 
 func TestNobodyOperatesWithoutAPassword(t *testing.T) {
 	t.Setenv("SHOP_ADMIN_PASSWORD", "")
-	r := &http.Request{Header: http.Header{}}
+	t.Setenv("SHOP_METRICS_PASSWORD", "")
+	r := httptest.NewRequest(http.MethodGet, "/metrics", nil)
 	r.SetBasicAuth("anna", "")
 	if name, err := operator(r); err == nil {
 		t.Errorf("%q is accepted", name)
