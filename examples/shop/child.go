@@ -101,7 +101,7 @@ func (s start) serve(ctx context.Context, f *fault) (err error) {
 		// The parent chooses whom to pause. It doesn't need the rest of Status, which is private.
 		mux.HandleFunc("/role", func(w http.ResponseWriter, _ *http.Request) {
 			s := cluster.Status()
-			_ = json.NewEncoder(w).Encode(role{s.Role, s.Leader, s.Ready}) // the parent reports a broken response
+			_ = json.NewEncoder(w).Encode(role{s.Role, s.Leader, s.Ready}) // the parent sees an error
 		})
 	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

@@ -161,7 +161,8 @@ func confirmerFor(r Resolver) Resolver {
 	case system.PreferGo:
 		return nil
 	}
-	return &net.Resolver{PreferGo: true, Dial: system.Dial} //nolint:forbidigo // passes on how the application reaches DNS
+	//nolint:forbidigo // only passes on how the application reaches DNS
+	return &net.Resolver{PreferGo: true, Dial: system.Dial}
 }
 
 // askFamily is like lookUpFamily, but only asks r.
