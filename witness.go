@@ -14,8 +14,8 @@ import "context"
 // A missing record may have been deleted while locks were held. Without Peers or Discover, the
 // first cluster therefore starts only after WitnessTimeout plus SessionTTL, which is 30s by
 // default. If a Platform chooses the timeout, its longest choice applies. This wait happens only
-// once, and [Cluster.Reform] ends it early. A process on loopback skips it, so stop all such
-// processes before you delete their record.
+// once, and [Cluster.Reform] ends it early. A process on loopback skips it if Expect is 1, as on
+// a laptop or in a test.
 //
 // Without a DataDir, [Detached] locks and cooldowns of over 30s are stored in the record and in up
 // to 2,000 further ones, its pages. The group argument is then a page's name, from "GROUP.locks-1"

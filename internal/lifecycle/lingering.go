@@ -25,7 +25,7 @@ type lingering struct {
 }
 
 func lingeringOf(env node.Environment, nc node.Config) lingering {
-	if !env.IsReal {
+	if !env.MayLinger {
 		return lingering{}
 	}
 	return lingering{name: nc.Name, bound: nc.Proof.Bound, dir: nc.Dir}

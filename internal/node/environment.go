@@ -20,8 +20,9 @@ type Environment struct {
 	Memory  hostmemory.Limits  // the process's memory limits; zero means none
 	Heap    hostmemory.Heap    // used only if Memory has a limit
 	Hooks   Hooks              // injects faults
-	// IsReal means that Network and Proof are the operating system's own.
-	IsReal bool
+	// MayLinger means that the program can go on after its Cluster has stopped. In a test, a stop
+	// usually stands for the end of a process.
+	MayLinger bool
 	// Started, if not nil, is called once the node has started. It lets a simulation observe a process
 	// that is still in Join, which may already be a voter or the leader.
 	Started func(*Node)
