@@ -3,7 +3,6 @@ package sqlfence
 import (
 	"context"
 	"database/sql"
-	"fmt"
 
 	"github.com/godistlock/distlock/internal/base"
 )
@@ -42,11 +41,16 @@ func (w *write) run(ctx context.Context, s server) error {
 	// Don't repeat a write that succeeded. It changed the row's version, so a second attempt would
 	// look like a conflict.
 	if !w.stored {
-		if err := w.store(ctx, s); err != nil || !w.stored {
+		if err := w.store(ctx, s); err != nil {
 			return err
 		}
 	}
-	risk, err := w.checkCommit(ctx, s)
+	// Check even if the version didn't match. A new process tests its write access with such a swap,
+	// and must not become ready if its heartbeats would fail.
+	if err := s.checkReplica(ctx); err != nil || !w.stored {
+		return err
+	}
+	risk, err := w.risk(ctx, s)
 	if err == nil {
 		base.ReportRisk(ctx, risk)
 	}
@@ -80,24 +84,16 @@ func (w *write) exec(ctx context.Context, s server) (sql.Result, error) {
 	return s.conn.ExecContext(ctx, w.query, w.args...)
 }
 
-// checkCommit returns an error if the write that just completed may not have been replicated, or if
-// the check itself fails. It also describes any settings under which the server could lose writes,
-// or returns "" if there are none.
-func (w *write) checkCommit(ctx context.Context, s server) (risk string, err error) {
-	switch {
-	case s.hasSemisync:
-		state, err := readSemisync(ctx, s.conn)
-		if err != nil {
-			return "", fmt.Errorf("reading the replication status: %w", err)
-		}
-		return state.risk(), state.refusal()
-	case s.dialect == Postgres && !w.hasSetLevel:
-		var isEarly bool
-		if err := s.read(ctx, ", "+commitsEarly, nil, &isEarly); err != nil || !isEarly {
-			return "", err
-		}
-		return "commits are acknowledged before they are durable, and the database user cannot call set_config; " +
-			"set synchronous_commit=on for the witness's user", nil
+// risk describes any settings under which the server could lose the write that just completed, or
+// returns "" if there are none.
+func (w *write) risk(ctx context.Context, s server) (string, error) {
+	if s.dialect != Postgres || w.hasSetLevel {
+		return "", nil
 	}
-	return "", nil
+	var isEarly bool
+	if err := s.read(ctx, ", "+commitsEarly, nil, &isEarly); err != nil || !isEarly {
+		return "", err
+	}
+	return "commits are acknowledged before they are durable, and the database user cannot call set_config; " +
+		"set synchronous_commit=on for the witness's user", nil
 }

@@ -6,32 +6,35 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
-	"time"
 )
 
 // A semisynchronous MySQL or MariaDB primary waits for a replica, but by default only for 10 s. It
 // then falls back to acknowledging commits on its own. If the replica was promoted in the meantime,
-// each of the two servers could give a different cluster its lease. We therefore fail writes on a
-// primary that has lost its replicas.
+// each of the two servers could give a different cluster its lease. While semisynchronous
+// replication is on, we therefore fail every write that no replica has acknowledged.
 //
-// We accept a primary that has had no replica since it started, because that is what the promoted
-// server looks like. Unfortunately, so does the old primary after a restart. Settings that allow
-// the fallback therefore remain a risk, which the witness reports.
-//
-// We infer that there was a replica from the count of commits acknowledged by one. That count
-// survives a demotion, so a server promoted for the second time looks like one that lost its
-// replica. Only an operator can tell the difference, and reset the count.
-
-// safeSemisyncTimeout is the shortest semisync timeout that we don't report as a risk. It gives an
-// operator time to stop an old primary before it starts committing without a replica.
-const safeSemisyncTimeout = 24 * time.Hour
+// That includes a server that has never had a replica. It may be the promoted one, but a former
+// primary looks the same after a restart. Only an operator can tell them apart, and says so by
+// attaching a replica or turning semisynchronous replication off.
 
 // semisync is a primary's semisynchronous replication state. It is zero if the feature is off.
 type semisync struct {
 	prefix string            // prefix of the semisync variables' names, which varies by server
 	values map[string]string // settings and status variables, by lowercase name
+}
+
+// checkReplica returns an error if the server should have waited for a replica, but may have
+// committed the latest write alone.
+func (s server) checkReplica(ctx context.Context) error {
+	if !s.hasSemisync {
+		return nil
+	}
+	state, err := readSemisync(ctx, s.conn)
+	if err != nil {
+		return fmt.Errorf("reading the replication status: %w", err)
+	}
+	return state.refusal()
 }
 
 // readSemisync reads the server's semisync state. Its SHOW statements run in a transaction, so that
@@ -88,44 +91,15 @@ func (s semisync) value(name string) string { return s.values[s.prefix+name] }
 // status ON with no replica at all.
 func (s semisync) isAlone() bool { return s.value("status") == "OFF" || s.value("clients") == "0" }
 
-// errCommitsAlone is the error for a write on a primary that has lost its replica. It recommends
-// FLUSH LOCAL to reset the count of replicated commits, because a plain FLUSH would be replicated
-// and reset the replicas' counts too.
-var errCommitsAlone = errors.New("the server has lost its semisynchronous replica or was promoted again, and is committing asynchronously; " +
+var errCommitsAlone = errors.New("semisynchronous replication is on, but the server is committing without a replica; " +
 	"if another server is the primary, connect to it; otherwise attach a replica, or make sure that no other server " +
-	"accepts writes and run 'FLUSH LOCAL STATUS' on this one (MariaDB 11.5 and later: 'FLUSH LOCAL GLOBAL STATUS')")
+	"accepts writes and turn semisynchronous replication off")
 
-// refusal returns an error if the primary has lost its replica, so that recent writes may not have
-// been replicated. The caller must read the state right after a write, and treat that write as
-// failed if refusal returns an error.
+// refusal returns an error if recent writes may not have been replicated. The caller must read the
+// state right after a write, and treat that write as failed if refusal returns an error.
 func (s semisync) refusal() error {
-	hadReplica := s.value("yes_tx") != "0"
-	if !hadReplica || !s.isAlone() {
-		return nil
-	}
-	return errCommitsAlone
-}
-
-// risk describes the settings that allow the fallback to asynchronous commits, or returns "".
-func (s semisync) risk() string {
-	var changes []string
-	timeout, err := strconv.ParseUint(s.value("timeout"), 10, 64)
-	if err == nil && timeout < uint64(safeSemisyncTimeout.Milliseconds()) {
-		changes = append(changes, fmt.Sprintf("raise %stimeout from %d to 4294967295", s.prefix, timeout))
-	}
-	for _, name := range []string{"wait_no_replica", "wait_no_slave"} {
-		if s.value(name) == "OFF" {
-			changes = append(changes, "set "+s.prefix+name+"=ON")
-		}
-	}
-	// Put the advice to attach a replica first. Without a replica, the other recommended changes would
-	// block all commits.
 	if s.isAlone() {
-		changes = append([]string{"attach a semisynchronous replica"}, changes...)
+		return fmt.Errorf("%w: SET GLOBAL %senabled = OFF", errCommitsAlone, s.prefix)
 	}
-	if len(changes) == 0 {
-		return ""
-	}
-	return "semisynchronous replication falls back to commits without a replica, " +
-		"and the fix makes every commit wait for one, including your application's; " + strings.Join(changes, ", and ")
+	return nil
 }

@@ -122,7 +122,8 @@ func (s *service) start(t *testing.T, dsn string) {
 	for i := range 3 {
 		name := fmt.Sprint("shop-", i)
 		config := distlock.Config{
-			Name: name, Bind: "127.0.0.1:0", SessionTTL: outageTTL, Witness: s.otherWitness,
+			Name: name, Group: "distlock", Bind: "127.0.0.1:0", Insecure: true, Expect: 1,
+			SessionTTL: outageTTL, Witness: s.otherWitness,
 			Logger: slog.New(slog.NewTextHandler(s.log, nil)).With("process", name),
 		}
 		if s.sqlWitness {
@@ -342,7 +343,7 @@ func raiseTokensTooEarly(t *testing.T) {
 	wants(t, "CreateTable", guard.CreateTable(t.Context(), db), nil)
 	config := distlock.Config{
 		Bind: testport.SQLTest.Pick(t, 1)[0], Witness: distlock.SQLWitness{DB: db, Dialect: distlock.Postgres},
-		SessionTTL: outageTTL, WitnessTimeout: timeout,
+		Group: "distlock", Insecure: true, Expect: 1, SessionTTL: outageTTL, WitnessTimeout: timeout,
 	}
 	lockAndCrash := func() distlock.Fence {
 		testport.AwaitFree(t, config.Bind)

@@ -48,10 +48,11 @@ func (l *logText) String() string {
 }
 
 // startWith starts a process that knows only the witness. The process has a new address.
-func startWith(t *testing.T, w distlock.SQLWitness, name string, log *logText, level slog.Level) *distlock.Cluster {
+func startWith(t *testing.T, w distlock.Witness, name string, log *logText, level slog.Level) *distlock.Cluster {
 	t.Helper()
 	c, err := distlock.Start(distlock.Config{
-		Name: name, Bind: "127.0.0.1:0", Witness: w, SessionTTL: sessionTTL, WitnessTimeout: witnessTimeout,
+		Name: name, Group: "distlock", Bind: "127.0.0.1:0", Insecure: true, Expect: 1,
+		Witness: w, SessionTTL: sessionTTL, WitnessTimeout: witnessTimeout,
 		Logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: level})).With("process", name),
 	})
 	if err != nil {

@@ -1,10 +1,13 @@
 package sqltest
 
 import (
+	"bytes"
+	"context"
 	"database/sql"
 	"fmt"
+	"log/slog"
+	"net/http"
 	"net/http/httptest"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -133,19 +136,13 @@ func TestWitnessOnSemisynchronousReplication(t *testing.T) {
 	t.Parallel()
 	p := newSemisyncPair(t)
 	w := distlock.SQLWitness{DB: p.primary, Dialect: distlock.MySQL}
-	t.Run("settings", func(t *testing.T) {
-		reports(t, w, p.words.Replace("rpl_semi_sync_source_timeout from 10000"))
-		p.set(t, p.primary, "source_timeout = 4294967295")
-		reports(t, w, "")
-		p.set(t, p.primary, "source_wait_no_replica = OFF")
-		reports(t, w, p.words.Replace("rpl_semi_sync_source_wait_no_replica=ON"))
-	})
+	t.Run("default settings", func(t *testing.T) { reports(t, w, "") })
 	if isMariaDB(t, p.primary) { // MySQL has no such mode
 		t.Run("sql_mode ORACLE", func(t *testing.T) {
 			oracle := through(t, w, "mysql", p.primaryDSN+"?sql_mode='ORACLE,EMPTY_STRING_IS_NULL'")
 			oracle.Table = "oracle_witness"
 			for range 2 { // the first write inserts, and the second updates
-				reports(t, oracle, "rpl_semi_sync_master_wait_no_slave=ON")
+				reports(t, oracle, "")
 			}
 		})
 	}
@@ -159,9 +156,7 @@ func TestWitnessOnSemisynchronousReplication(t *testing.T) {
 		t.Run("lost replica, waiting "+waits, func(t *testing.T) {
 			p.set(t, p.primary, "source_wait_no_replica = "+waits)
 			exec(t, p.replica, "STOP REPLICA")
-			if _, err := rewrite(t, w); !strings.Contains(fmt.Sprint(err), "has lost its semisynchronous replica") {
-				t.Errorf("unreplicated write: got %v, want an error about the lost replica", err)
-			}
+			refusesWrites(t, w)
 			p.attach(t)
 			eventually(t, "writes succeed again", func() bool {
 				_, err := rewrite(t, w)
@@ -169,12 +164,78 @@ func TestWitnessOnSemisynchronousReplication(t *testing.T) {
 			})
 		})
 	}
+	t.Run("pause", func(t *testing.T) { p.pauseAndResume(t, w) })
+	t.Run("rollout", func(t *testing.T) { p.rollOut(t, w) })
 	t.Run("failover", func(t *testing.T) { p.failOver(t, w) })
 	t.Run("second promotion", func(t *testing.T) { p.failBack(t, w) })
 }
 
+const commitsAlone = "committing without a replica"
+
+// refusesWrites checks that every kind of Swap fails for lack of a replica, even one that would
+// have been rejected. The real write comes first, because MySQL only then notices the loss.
+func refusesWrites(t *testing.T, w distlock.Witness) {
+	t.Helper()
+	_, current, err := w.Load(t.Context(), "g")
+	wants(t, "Load", err, nil)
+	for _, version := range []string{current, "outdated", ""} {
+		if _, _, err := w.Swap(t.Context(), "g", version, []byte("{}")); !strings.Contains(fmt.Sprint(err), commitsAlone) {
+			t.Errorf("Swap of version %q: got %v, want an error with %q", version, err, commitsAlone)
+		}
+	}
+}
+
+// Locking pauses without a replica, and resumes after either cure.
+func (p semisyncPair) pauseAndResume(t *testing.T, w distlock.SQLWitness) {
+	w.Table = "pause_witness"
+	c := startWith(t, w, "a", newLog(t), slog.LevelWarn)
+	held := acquire(t, c, "k")
+	for _, cure := range []func(){func() { p.attach(t) }, func() { p.set(t, p.primary, "source_enabled = OFF") }} {
+		exec(t, p.replica, "STOP REPLICA")
+		eventually(t, "the holder loses its lock", func() bool { return held.Err() != nil })
+		cure()
+		held = acquire(t, c, "k")
+	}
+	p.set(t, p.primary, "source_enabled = ON")
+	p.attach(t)
+}
+
+// trusting is a witness that accepts a write without a replica, as an earlier release does.
+type trusting struct{ distlock.Witness }
+
+func (w trusting) Swap(ctx context.Context, group, version string, record []byte) (string, bool, error) {
+	next, swapped, err := w.Witness.Swap(ctx, group, version, record)
+	if !strings.Contains(fmt.Sprint(err), commitsAlone) {
+		return next, swapped, err
+	}
+	stored, next, err := w.Load(ctx, group)
+	return next, bytes.Equal(stored, record), err
+}
+
+// A cluster runs on a primary without a replica. A process that could never renew the lease there
+// must not become ready, or a rollout would replace all those that can.
+func (p semisyncPair) rollOut(t *testing.T, w distlock.SQLWitness) {
+	w.Table = "rollout_witness"
+	exec(t, p.replica, "STOP REPLICA")
+	log := newLog(t)
+	held := acquire(t, startWith(t, trusting{w}, "old", newLog(t), slog.LevelWarn), "k")
+	joiner := startWith(t, w, "new", log, slog.LevelWarn)
+	hasStarted := func() bool {
+		answer := httptest.NewRecorder()
+		joiner.Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "http://127.0.0.1/startupz", nil))
+		return answer.Code == http.StatusOK
+	}
+	eventually(t, "the new process tests its witness", func() bool { return hasStarted() || strings.Contains(log.String(), commitsAlone) })
+	if hasStarted() {
+		t.Error("the new process passes /startupz, want it to wait for a replica")
+	}
+	p.attach(t)
+	eventually(t, "the new process passes /startupz", hasStarted)
+	wants(t, "the lock of the old process", held.Err(), nil)
+}
+
 // One zone has two voters and the primary, which falls back and keeps running. The other has the
-// third voter and the replica.
+// third voter and the replica, which has no replica of its own after its promotion.
 func (p semisyncPair) failOver(t *testing.T, w distlock.SQLWitness) {
 	address := &movingDSN{driver: mysql.MySQLDriver{}}
 	address.Store(p.primaryDSN)
@@ -182,19 +243,16 @@ func (p semisyncPair) failOver(t *testing.T, w distlock.SQLWitness) {
 	t.Cleanup(func() { secondZone.DB.Close() })
 	secondZone.DB.SetMaxIdleConns(0) // so that it follows the failover at once
 	c := clusterWith(t, w, w, secondZone)
-	eventually(t, "the dashboard names the setting", func() bool {
-		page := httptest.NewRecorder()
-		c.Member(2).Handler().ServeHTTP(page, httptest.NewRequest("GET", "http://127.0.0.1/overview", nil))
-		return strings.Contains(page.Body.String(), p.words.Replace("raise rpl_semi_sync_source_timeout"))
-	})
 	keepsOneHolder(t, c, func() {
 		p.promote(t)
 		address.Store(p.replicaDSN)
+		refusesWrites(t, secondZone)
+		p.set(t, p.replica, "source_enabled = OFF")
 	})
 }
 
-// The first primary follows the second one without a restart, and is promoted again. It then looks
-// like a primary that has lost its replica, until an operator follows the advice of the error.
+// The first primary follows the second one without a restart, and is promoted again. Its count of
+// replicated commits is left over from its first term.
 func (p semisyncPair) failBack(t *testing.T, w distlock.SQLWitness) {
 	const forgetLog = "RESET BINARY LOGS AND GTIDS" // the servers have written different records
 	reversed := semisyncPair{primary: p.replica, replica: p.primary, words: p.words}
@@ -202,16 +260,7 @@ func (p semisyncPair) failBack(t *testing.T, w distlock.SQLWitness) {
 	reversed.connect(t)
 	reversed.promote(t)
 
-	_, err := rewrite(t, w)
-	advice := regexp.MustCompile(`FLUSH [A-Z ]+`).FindAllString(fmt.Sprint(err), -1)
-	if len(advice) != 2 {
-		t.Fatalf("want an error with a statement for older and for newer servers; got %v", err)
-	}
-	isNewer := number(t, w.DB, "SELECT 0 /*M!110500 + 1 */") == 1 // MariaDB 11.5 runs the comment
-	if isNewer {
-		exec(t, w.DB, advice[1])
-	} else {
-		exec(t, w.DB, advice[0])
-	}
-	reports(t, w, "attach a semisynchronous replica")
+	refusesWrites(t, w)
+	p.set(t, p.primary, "source_enabled = OFF")
+	reports(t, w, "")
 }

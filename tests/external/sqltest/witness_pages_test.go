@@ -40,7 +40,7 @@ func TestLongLocksOutlastAllProcesses(t *testing.T) {
 		t.Run(p.name, func(t *testing.T) {
 			eachWitness(t, func(t *testing.T, d database, dsn string) {
 				t.Parallel()
-				cfg := distlock.Config{SessionTTL: sessionTTL, WitnessTimeout: witnessTimeout}
+				cfg := distlock.Config{Group: "distlock", Insecure: true, Expect: 1, SessionTTL: sessionTTL, WitnessTimeout: witnessTimeout}
 				longlocks.Start(t, d.processesWith(t, dsn, p, cfg)).CheckRestore()
 			})
 		})
@@ -56,7 +56,7 @@ func BenchmarkLongLocks(b *testing.B) {
 			b.Run(s.name+"/"+p.name, func(b *testing.B) {
 				dsn := server(b, s.variable)
 				longlocks.Measure(b, func(b *testing.B) func() distlock.Config {
-					return s.processesWith(b, dsn, p, distlock.Config{Group: "shop"})
+					return s.processesWith(b, dsn, p, distlock.Config{Group: "shop", Insecure: true, Expect: 1})
 				})
 			})
 		}

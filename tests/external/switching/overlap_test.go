@@ -59,7 +59,9 @@ func TestProcessesOverlapOnOneMachine(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	// The sessions outlast a stall of the machine.
-	cfg := distlock.Config{Bind: "127.0.0.1:0", Witness: distlocktest.NewWitness(), SessionTTL: time.Minute}
+	cfg := distlock.Config{
+		Group: "shop", Bind: "127.0.0.1:0", Insecure: true, Expect: 1, Witness: distlocktest.NewWitness(), SessionTTL: time.Minute,
+	}
 	old := startAndAwait(ctx, t, cfg)
 	for range 2 { // the second successor never meets the founder
 		next := startAndAwait(ctx, t, cfg)
