@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/godistlock/distlock/internal/harness/testport"
 )
@@ -32,5 +33,25 @@ func TestLongJobMovesOnSIGTERM(t *testing.T) {
 	all[0].await(t, "the singleton moves", someoneSends)
 	for _, s := range all {
 		s.awaitAnswer(t, "POST", s.shop+"/order", 200, "sold under fence")
+	}
+}
+
+// This is the setup in docs/testing.md. A hot reloader kills the process, so it never leaves.
+func TestLongHotReloadOnALaptop(t *testing.T) {
+	for range 3 {
+		testport.AwaitFree(t, "127.0.0.1:7950") // the default Bind
+		began := time.Now()
+		s := run(t, "DISTLOCK_EXPECT=1")
+		s.awaitAnswer(t, "POST", s.shop+"/order", 200, "sold under fence")
+		s.await(t, "the singleton runs", s.sendsMail)
+		took := time.Since(began)
+		t.Logf("served after %v", took)
+		if took > 5*time.Second {
+			t.Errorf("the start took %v, want at most 5s", took)
+		}
+		if err := s.cmd.Process.Kill(); err != nil {
+			t.Fatal(err)
+		}
+		_ = s.cmd.Wait()
 	}
 }

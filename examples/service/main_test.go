@@ -71,8 +71,14 @@ type service struct {
 	log         fixture.Log
 }
 
-// start starts a service. The system kills it when the test ends, or if it hangs.
+// start starts a service with a witness.
 func start(t *testing.T, bind string, env ...string) *service {
+	t.Helper()
+	return run(t, append([]string{"DISTLOCK_BIND=" + bind, newGroup(), "DISTLOCK_INSECURE=true"}, env...)...)
+}
+
+// run starts a service. The system kills it when the test ends, or if it hangs.
+func run(t *testing.T, env ...string) *service {
 	t.Helper()
 	exe, err := os.Executable()
 	if err != nil {
@@ -81,7 +87,7 @@ func start(t *testing.T, bind string, env ...string) *service {
 	addrs := testport.ServiceExample.Pick(t, 2)
 	s := &service{cmd: exec.CommandContext(t.Context(), exe), shop: addrs[0], admin: addrs[1]}
 	s.cmd.Env = append([]string{
-		playService + "=1", "DISTLOCK_BIND=" + bind, newGroup(), "SHOP_DSN=" + database(t), "SHOP_HTTP=" + s.shop, "SHOP_ADMIN=" + s.admin,
+		playService + "=1", "SHOP_DSN=" + database(t), "SHOP_HTTP=" + s.shop, "SHOP_ADMIN=" + s.admin,
 	}, env...)
 	s.cmd.Stderr = &s.log
 	if err := s.cmd.Start(); err != nil {
@@ -135,7 +141,7 @@ func (s *service) terminate(t *testing.T) {
 func TestServesAndStops(t *testing.T) {
 	t.Parallel()
 	const ttl = "DISTLOCK_SESSION_TTL=1m" // outlasts a stall
-	s := start(t, "127.0.0.1:0", "SHOP_ADMIN_PASSWORD=pw", "SHOP_METRICS_PASSWORD=scraper", ttl)
+	s := start(t, "127.0.0.1:0", "DISTLOCK_EXPECT=1", "SHOP_ADMIN_PASSWORD=pw", "SHOP_METRICS_PASSWORD=scraper", ttl)
 	s.awaitAnswer(t, "GET", s.admin+"/readyz", 200, "")
 	s.awaitAnswer(t, "POST", s.shop+"/order", 200, "sold under fence")
 	s.awaitAnswer(t, "GET", s.shop+"/status", 404, "")
