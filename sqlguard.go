@@ -31,8 +31,9 @@ type SQLGuard struct {
 
 	// Table is the table's name, optionally schema-qualified ("app.fences"), made of ASCII letters,
 	// digits and underscores. It is treated as an unquoted identifier, except that reserved words are
-	// allowed. The default is "distlock_fences". In PostgreSQL, include the schema, or services with
-	// different search paths may use different tables and accept each other's stale writes.
+	// allowed. The default is "distlock_fences". In PostgreSQL, include the schema, so that all
+	// writers use the same table whatever their search_path. If the table already exists, name the
+	// schema that it is in.
 	Table string
 }
 
@@ -77,14 +78,20 @@ func (g SQLGuard) TableSQL() (string, error) {
 // migration to run, as do the errors from Admit and Prune.
 //
 // CreateTable returns ErrInvalid for an existing table that would silently accept stale writes, and
-// the error includes the SQL that fixes it. In PostgreSQL, that is an unlogged table or one with a
-// text key. In MySQL and MariaDB, it is a storage engine without transactions, such as MyISAM.
+// the error includes the SQL that fixes it. In PostgreSQL, that is an unlogged table or partition,
+// or a text key. In MySQL and MariaDB, it is a storage engine without transactions, such as MyISAM.
 // CreateTable also returns ErrInvalid on TiDB.
+//
+// In PostgreSQL, CreateTable won't create a Table without a schema if a table of that name in
+// another schema holds a token, as after a change of search_path. It returns ErrInvalid instead.
+// If your tests or tenants have a schema each, include it in Table, or run TableSQL first. The
+// search covers the same tables as that of [SQLWitness].
 //
 // Prefer passing a *sql.DB as tx, because DDL implicitly commits a transaction in MySQL and
 // MariaDB. Adding a column also waits for all open transactions on the table, and blocks new ones
 // meanwhile. Given a *sql.DB, CreateTable backs off after a second to let them through, then
-// retries.
+// retries. In a transaction at REPEATABLE READ and above, you may get a retryable error; see
+// [SQLGuard.Admit].
 func (g SQLGuard) CreateTable(ctx context.Context, tx SQLTx) error {
 	table, err := g.table()
 	if err != nil {
@@ -220,9 +227,10 @@ func StaleIfNone(res sql.Result, err error) error {
 // exclusive, or the error matches ErrInvalid. Inside Do, get it from [LockFrom].
 //
 // Tx checks the lock itself before and after fn, because the table can't always tell that it has
-// ended: shared holders store no token, Adopt keeps the old one, and a restore forgets some. If the
-// lock has ended, nothing is written, and the error matches ErrStaleFence and the lock's Err. If
-// ctx is the lock's context, you may get that context's error instead.
+// ended: shared holders store no token, the next holder may not have used the guard yet, and a
+// restore forgets some tokens. If the lock has ended, nothing is written, and the error matches
+// ErrStaleFence and the lock's Err. If ctx is the lock's context, you may get that context's error
+// instead.
 //
 // A Detached lock can outlive its Done channel, for example through [Cluster.Extend]. Tx then asks
 // the leader, and goes ahead if the lock is still there. If the leader doesn't respond within five

@@ -43,7 +43,8 @@ func (l *Lock) checkHeld(ctx context.Context) error {
 }
 
 // remainsDetached asks the leader whether it still has l's grant. The token alone doesn't tell,
-// because Adopt keeps it. An adopted lock is no longer detached, though.
+// because Adopt keeps it while a voter runs an older release. An adopted lock is no longer
+// detached, though.
 func (l *Lock) remainsDetached(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()

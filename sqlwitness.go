@@ -47,22 +47,19 @@ import (
 // # MySQL and MariaDB replication
 //
 // A semisynchronous primary falls back to asynchronous commits after rpl_semi_sync_source_timeout
-// (rpl_semi_sync_master_timeout in MariaDB). Swap fails on a primary that has lost its replicas
-// this way, but it cannot tell a restarted former primary from a new one. The log and the dashboard
-// therefore warn if the timeout is under a day or rpl_semi_sync_source_wait_no_replica is off. Set
-// the timeout to 4294967295, which makes every commit wait for a replica, including your
-// application's. Asynchronous replicas trigger no warning, because no server reports whether they
-// might be promoted.
+// (rpl_semi_sync_master_timeout in MariaDB). While semisynchronous replication is on, Swap
+// therefore fails unless a replica has the write. New processes then don't become ready, and
+// locking pauses when the lease expires. It resumes once a replica attaches, or you turn off
+// rpl_semi_sync_source_enabled (rpl_semi_sync_master_enabled in MariaDB).
 //
-// Turn off semisynchronous replication before you deliberately stop the last replica. Otherwise
-// the witness's writes fail, and locking pauses when the lease expires.
+// Do one of the two after a failover, because a promoted server without a replica looks like a
+// restarted former primary. Also turn it off before you deliberately stop the last replica.
+//
+// A server without semisynchronous replication is accepted, because no server reports whether its
+// asynchronous replicas might be promoted.
 //
 // MariaDB's KILL QUERY may make a waiting commit report success, so the rule for pg_cancel_backend
 // applies to it too.
-//
-// A server that is promoted twice without a restart looks like a primary that has lost its
-// replicas, so Swap fails until a replica attaches or you run FLUSH LOCAL STATUS (FLUSH LOCAL
-// GLOBAL STATUS on MariaDB 11.5 and later). Add that statement to your promotion script.
 //
 // Run mysqldump and mariadb-dump with --single-transaction. Otherwise they lock the witness's
 // table, and a dump of over 8 seconds costs all locks. If MySQL uses GTIDs, also pass
@@ -105,10 +102,13 @@ type SQLWitness struct {
 	// "distlock_witness". In PostgreSQL, include the schema if search paths may differ between
 	// processes or change in a migration. If the table already exists, name the schema that it is in.
 	//
-	// A process that finds no row looks at the tables of the same name in other schemas. If a cluster
-	// with its Group and secret runs under one of them, it stops with ErrInvalid. Tenants therefore
-	// need a Group or a secret of their own, but tests on loopback don't. If that cluster is
-	// unreachable, or the process may not read its table, a second cluster starts with a warning.
+	// A process that finds no row for its Group stops with ErrInvalid if a table of the same name in
+	// another schema has one. Tests and tenants with a schema each therefore need a Group each. To
+	// change tables, stop all processes, and move the group's rows or delete them.
+	//
+	// Reading a table can run its owner's code. The search therefore skips a table if its owner or its
+	// schema's owner is unrelated to your user, your table and your database. It also skips one that
+	// it may not read, or that has partitions or row security. The process then starts with a warning.
 	Table string
 }
 
@@ -129,8 +129,8 @@ func (w SQLWitness) TableSQL() (string, error) {
 }
 
 // Load implements [Witness]. It blocks until the database responds or the driver notices that ctx
-// is done. The error matches ErrInvalid if a field of w is invalid or group is longer than 64
-// bytes.
+// is done. The error matches ErrInvalid if a field of w is invalid, group is longer than 64 bytes,
+// or the group's row is in another schema (see Table).
 func (w SQLWitness) Load(ctx context.Context, group string) (record []byte, version string, err error) {
 	table, err := w.table()
 	if err != nil {

@@ -27,7 +27,7 @@ import (
 // to use. A Guard is stateless and safe for concurrent use.
 type Guard struct {
 	// Table is the schema-qualified name of the fencing token table. The default is an unqualified
-	// "distlock_fences", which is safe only if all writers share a search path.
+	// "distlock_fences", which depends on the search path; see [distlock.SQLGuard.CreateTable].
 	Table string
 	// Options configures the transactions that Tx starts, such as their isolation level.
 	Options pgx.TxOptions

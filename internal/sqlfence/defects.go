@@ -31,18 +31,54 @@ func (t Table) checkDefects(ctx context.Context, tx Querier) error {
 	return nil
 }
 
+// checkNamesakes returns an error matching ErrInvalid if creating the table would hide the tokens
+// in a namesake. A name with a schema doesn't depend on search_path, so it is taken as meant.
+func (t Table) checkNamesakes(ctx context.Context, tx Querier) error {
+	if schemaPrefix, _ := t.splitName(); schemaPrefix != "" {
+		return nil
+	}
+	found, err := t.findNamesake(ctx, tx, rowFilter{"fence", "<>", "0"}) // a new floor row has 0
+	switch {
+	case err != nil:
+		return fmt.Errorf("SQLGuard: creating Table %s with Dialect %q: %w", t.name, t.dialect, err)
+	case found.match == nil:
+		return nil
+	}
+	return fmt.Errorf("%w SQLGuard.Table %s: it is missing, but %s has tokens, as after a change of search_path, "+
+		"and a new table would accept stale writes; %s; if that table belongs to a test or a tenant, "+
+		"include your own schema in Table, or run the statement from TableSQL first",
+		base.ErrInvalid, t.name, found.match, found.match.remedy("SQLGuard"))
+}
+
+// selectPostgresDefects returns three things about the table $1: the statements that make its
+// unlogged parts logged, whether its key is text, and whether it has Prune's trigger. Partitions
+// have their own persistence, and that of a partitioned table has no effect.
+const selectPostgresDefects = `SELECT (
+		WITH RECURSIVE parts (oid) AS (SELECT c.oid UNION SELECT inhrelid FROM pg_inherits JOIN parts ON inhparent = parts.oid)
+		SELECT COALESCE(string_agg(format('ALTER TABLE %s.%I SET LOGGED', relnamespace::regnamespace, relname), '; ' ORDER BY p.oid), '')
+		FROM parts JOIN pg_class p ON p.oid = parts.oid WHERE relkind = 'r' AND relpersistence = 'u'),
+	EXISTS (SELECT 1 FROM pg_attribute JOIN pg_type y ON y.oid = atttypid WHERE attrelid = c.oid AND attname = 'key' AND typcategory = 'S'),
+	EXISTS (SELECT 1 FROM pg_trigger WHERE tgrelid = c.oid AND tgname = 'distlock_floor')
+	FROM pg_class c WHERE c.oid = to_regclass($1)`
+
 // postgresDefect describes the table's first defect, or returns "" if it has none.
 func (t Table) postgresDefect(ctx context.Context, tx Querier) (string, error) {
-	const query = "SELECT relpersistence = 'u', EXISTS (SELECT 1 FROM pg_attribute JOIN pg_type y ON y.oid = atttypid" +
-		" WHERE attrelid = c.oid AND attname = 'key' AND typcategory = 'S') FROM pg_class c WHERE c.oid = to_regclass($1)"
-	var isUnlogged, hasTextKey bool
-	switch err := tx.QueryRowContext(ctx, query, t.name).Scan(&isUnlogged, &hasTextKey); {
+	var setLogged string
+	var hasTextKey, hasTrigger bool
+	switch err := tx.QueryRowContext(ctx, selectPostgresDefects, t.name).Scan(&setLogged, &hasTextKey, &hasTrigger); {
 	case err != nil:
 		return "", err
-	case isUnlogged:
-		return "it is UNLOGGED, so a crash or a failover empties it; run: ALTER TABLE " + t.name + " SET LOGGED", nil
+	case setLogged != "":
+		return "it or a partition is UNLOGGED, so a crash or a failover empties it; run: " + setLogged, nil
 	case hasTextKey:
-		return "its key column is not BYTEA, so a key can have two rows with different tokens; run: " + t.convertKeySQL(), nil
+		cure := t.convertKeySQL()
+		// PostgreSQL can't alter a column that a trigger's condition uses. The block is one statement,
+		// so no insert gets by while the trigger is gone.
+		if hasTrigger {
+			cure = "DO $cure$ BEGIN DROP TRIGGER distlock_floor ON " + t.name + "; " + cure + "; " +
+				strings.Join(t.triggerSQL(), "; ") + "; END $cure$"
+		}
+		return "its key column is not BYTEA, so a key can have two rows with different tokens; run: " + cure, nil
 	}
 	return "", nil
 }

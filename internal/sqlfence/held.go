@@ -2,9 +2,10 @@ package sqlfence
 
 import "context"
 
-// The table can't always tell that a lock has ended. Shared holders store no token, Adopt keeps the
-// old one, and a table that was restored or recreated has forgotten some. A guard that is given the
-// lock therefore checks the lock too.
+// The table can't always tell that a lock has ended. Shared holders store no token, the next holder
+// may not have used the guard yet, and a table that was restored or recreated has forgotten some.
+// Adopt also keeps the token while a voter runs an older release. A guard that is given the lock
+// therefore checks the lock too.
 //
 // Invariant: if the lock is still held once its rows are locked, every later exclusive holder is
 // admitted after this transaction has finished, whatever tokens the table has. Shared holders don't

@@ -3,6 +3,7 @@ package sqlfence
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"strings"
 )
@@ -26,11 +27,20 @@ func (t Table) Create(ctx context.Context, tx Querier) error {
 		return errNoAutocommit
 	}
 	if !t.hasTable(ctx, tx) {
+		if err := t.checkNamesakes(ctx, tx); err != nil {
+			return err
+		}
 		if _, err := tx.ExecContext(ctx, t.unlessPresent(t.CreateSQL())); err != nil && !t.hasTable(ctx, tx) {
 			return fmt.Errorf("SQLGuard: creating Table %s with Dialect %q: %w", t.name, t.dialect, err)
 		}
 	}
-	if err := t.checkDefects(ctx, tx); err != nil {
+	switch err := t.checkDefects(ctx, tx); {
+	// PostgreSQL resolves names in the latest catalog, but queries it in the transaction's snapshot.
+	// So another process has just created the table. We can see neither its columns nor its floor row,
+	// and leave both to that process.
+	case errors.Is(err, sql.ErrNoRows) && t.hasTable(ctx, tx):
+		return nil
+	case err != nil:
 		return err
 	}
 	retry := func(attempt func() error) error {

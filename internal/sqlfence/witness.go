@@ -42,21 +42,26 @@ func (w Witness) CreateSQL() string {
 
 // Load returns group's record and its version, which is "" if there is no row.
 func (w Witness) Load(ctx context.Context, db *sql.DB, group string) (record []byte, version string, err error) {
-	t := w.table
-	// MAX makes the query return exactly one row, even if the table has no row for the group.
-	rest := ", MAX(version), MAX(record) FROM " + t.name + " WHERE group_name = " + t.placeholder(1)
-	var stored sql.NullString
-	err = w.call(ctx, db, group, func(s server) error {
-		err := s.read(ctx, rest, []any{w.text(group)}, &stored, &record)
-		if err == nil {
-			w.reportOtherRows(ctx, s.conn, group, stored.String)
+	err = w.call(ctx, db, group, func(s server) (err error) {
+		record, version, err = w.read(ctx, s, group)
+		if err == nil && version == "" && !pageName.MatchString(group) {
+			_, err = w.checkNamesakes(ctx, s, group)
 		}
 		return err
 	})
 	if err != nil {
 		return nil, "", err
 	}
-	return record, stored.String, nil
+	return record, version, nil
+}
+
+func (w Witness) read(ctx context.Context, s server, group string) (record []byte, version string, _ error) {
+	t := w.table
+	// MAX makes the query return exactly one row, even if the table has no row for the group.
+	rest := ", MAX(version), MAX(record) FROM " + t.name + " WHERE group_name = " + t.placeholder(1)
+	var stored sql.NullString
+	err := s.read(ctx, rest, []any{w.text(group)}, &stored, &record)
+	return record, stored.String, err
 }
 
 // Swap is a compare-and-swap. It stores record if group's row has the given version, or if there is
@@ -77,16 +82,19 @@ func (w Witness) Swap(ctx context.Context, db *sql.DB, group, version string, re
 		query += " ON CONFLICT DO NOTHING"
 	}
 	change := write{table: t, query: query, args: args}
-	err = w.call(ctx, db, group, func(s server) error {
-		err := change.run(ctx, s)
-		if err == nil && change.stored && version == "" {
-			w.reportNamesake(ctx, s.conn, group, next)
+	var unread *namesake
+	err = w.call(ctx, db, group, func(s server) (err error) {
+		if version == "" {
+			if unread, err = w.checkNamesakes(ctx, s, group); err != nil {
+				return err
+			}
 		}
-		return err
+		return change.run(ctx, s)
 	})
 	if err != nil || !change.stored {
 		return "", false, err
 	}
+	warnOfUnread(ctx, unread)
 	return next, true, nil
 }
 
@@ -117,7 +125,7 @@ func (w Witness) call(ctx context.Context, db *sql.DB, group string, statement f
 		return fmt.Errorf("SQLWitness: %w", err)
 	}
 	defer conn.Close()
-	err = t.Retry(ctx, func() error { return w.attempt(ctx, conn, statement) })
+	err = t.Retry(ctx, func() error { return w.attempt(ctx, conn, group, statement) })
 	if err == nil {
 		return nil
 	}
@@ -125,6 +133,9 @@ func (w Witness) call(ctx context.Context, db *sql.DB, group string, statement f
 	// reaches the new primary.
 	if t.dialect != SQLite {
 		discard(conn)
+	}
+	if errors.Is(err, base.ErrInvalid) {
+		return err
 	}
 	return fmt.Errorf("SQLWitness: Table %s with Dialect %q: %w%s", t.name, t.dialect, err, w.advice(err))
 }
@@ -143,7 +154,7 @@ func connect(ctx context.Context, db *sql.DB) (*sql.Conn, error) {
 }
 
 // attempt runs statement, creating the table if it is missing.
-func (w Witness) attempt(ctx context.Context, conn *sql.Conn, statement func(server) error) error {
+func (w Witness) attempt(ctx context.Context, conn *sql.Conn, group string, statement func(server) error) error {
 	s, err := newServer(ctx, conn, w.table.dialect)
 	if err != nil {
 		return err
@@ -154,6 +165,9 @@ func (w Witness) attempt(ctx context.Context, conn *sql.Conn, statement func(ser
 	// Check the server first. A replica may only lack the table because it is lagging, and we must not
 	// create a separate one there.
 	if err := s.read(ctx, "", nil); err != nil {
+		return err
+	}
+	if _, err := w.checkNamesakes(ctx, s, group); err != nil {
 		return err
 	}
 	_, createErr := conn.ExecContext(ctx, w.table.unlessPresent(w.CreateSQL()))

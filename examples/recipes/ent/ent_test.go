@@ -19,7 +19,7 @@ import (
 	"github.com/godistlock/distlock/examples/recipes/internal/recipetest"
 )
 
-var guard = distlock.SQLGuard{Dialect: distlock.Postgres}
+var guard = distlock.SQLGuard{Dialect: distlock.Postgres, Table: "public.distlock_fences"}
 
 func open(t *testing.T) (*sql.DB, *ent.Client) {
 	db, err := sql.Open("pgx", recipetest.Server(t, "DISTLOCK_TEST_POSTGRES"))

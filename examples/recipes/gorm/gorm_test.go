@@ -24,7 +24,7 @@ type Sale struct {
 	StockID string
 }
 
-var guard = distlock.SQLGuard{Dialect: distlock.Postgres}
+var guard = distlock.SQLGuard{Dialect: distlock.Postgres, Table: "public.distlock_fences"}
 
 func eachConfig(t *testing.T, test func(*testing.T, *gorm.DB)) {
 	dsn := recipetest.Server(t, "DISTLOCK_TEST_POSTGRES")

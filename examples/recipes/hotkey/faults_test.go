@@ -89,7 +89,7 @@ func newPostgresStore(t *testing.T, units int, hook beforeInsert) *store {
 	db := stdlib.OpenDB(*cfg)
 	_, err = db.Exec("CREATE SCHEMA " + schema)
 	must(t, err)
-	s := newStore(t, db, distlock.Postgres, units)
+	s := newStore(t, db, distlock.SQLGuard{Dialect: distlock.Postgres, Table: schema + ".distlock_fences"}, units)
 	t.Cleanup(func() { db.Exec("DROP SCHEMA " + schema + " CASCADE") })
 	return s
 }

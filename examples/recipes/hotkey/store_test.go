@@ -24,12 +24,12 @@ type store struct {
 func newSQLiteStore(t *testing.T, units int) *store {
 	db, err := sql.Open("sqlite", t.TempDir()+"/shop.db?_pragma=synchronous(off)&_pragma=journal_mode(memory)")
 	must(t, err)
-	return newStore(t, db, distlock.SQLite, units)
+	return newStore(t, db, distlock.SQLGuard{Dialect: distlock.SQLite}, units)
 }
 
-func newStore(t *testing.T, db *sql.DB, dialect distlock.Dialect, units int) *store {
+func newStore(t *testing.T, db *sql.DB, guard distlock.SQLGuard, units int) *store {
 	t.Cleanup(func() { db.Close() })
-	s := &store{t: t, db: db, guard: distlock.SQLGuard{Dialect: dialect}, initial: units}
+	s := &store{t: t, db: db, guard: guard, initial: units}
 	must(t, s.guard.CreateTable(t.Context(), db))
 	_, err := db.Exec(Schema)
 	must(t, err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/godistlock/distlock"
 )
@@ -48,6 +49,46 @@ func TestCreateTableRejectsATextKey(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestTheCureForATextKeyKeepsPrunesTrigger(t *testing.T) {
+	dsn := server(t, "DISTLOCK_TEST_POSTGRES")
+	db := postgres.openBy(t, dsn)
+	g := distlock.SQLGuard{Dialect: distlock.Postgres, Table: postgres.unique(t, db, "fences")}
+	exec(t, db, "CREATE TABLE "+g.Table+" (key TEXT PRIMARY KEY, "+otherColumns+")")
+	exec(t, db, "INSERT INTO "+g.Table+" (key, fence) VALUES ('', 5), ('a', 9)") // as a writer of two columns does
+	_, err := g.Prune(t.Context(), db, time.Hour)
+	wants(t, "Prune", err, nil)
+
+	cure(t, db, g, "not BYTEA")
+	db = postgres.openBy(t, dsn)
+	wants(t, "a stale token", admitted(db, g, sql.LevelDefault, 8, "a"), distlock.ErrStaleFence)
+	wants(t, "a token that only the trigger rejects", oldAdmitted(db, g, sql.LevelDefault, 4, "b"), distlock.ErrStaleFence)
+}
+
+func TestCreateTableRejectsUnloggedPartitions(t *testing.T) {
+	only(t, distlock.Postgres, func(t *testing.T, d database) {
+		db := d.open(t)
+		g := distlock.SQLGuard{Dialect: d.dialect, Table: d.unique(t, db, "fences")}
+		exec(t, db, strings.ReplaceAll(`
+			CREATE TABLE @ (key BYTEA PRIMARY KEY, `+otherColumns+`) PARTITION BY HASH (key);
+			CREATE UNLOGGED TABLE "@ A" PARTITION OF @ FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+			CREATE TABLE @_b PARTITION OF @ FOR VALUES WITH (MODULUS 2, REMAINDER 1) PARTITION BY LIST (key);
+			CREATE UNLOGGED TABLE @_c PARTITION OF @_b DEFAULT`, "@", g.Table))
+		cure(t, db, g, "UNLOGGED")
+	})
+}
+
+func TestCreateTableInASnapshotThatIsOlderThanTheTable(t *testing.T) {
+	only(t, distlock.Postgres, func(t *testing.T, d database) {
+		for _, level := range []sql.IsolationLevel{sql.LevelRepeatableRead, sql.LevelSerializable} {
+			db := d.open(t)
+			tx := begin(t, db, level)
+			exec(t, tx, "SELECT 1")
+			wants(t, "CreateTable", d.guard(t, db).CreateTable(t.Context(), tx), nil)
+			wants(t, "Commit", tx.Commit(), nil)
+		}
+	})
 }
 
 func TestCreateTableRejectsAnUnloggedTable(t *testing.T) {

@@ -50,9 +50,9 @@ func newRoles(t *testing.T, statements ...string) roles {
 	return r
 }
 
-// warning returns the warning that ns_app gets when it starts the group "g".
+// warning returns the refusal or the warning that ns_app gets when it starts the group "g".
 func (r roles) warning(t *testing.T) string {
-	return warningOfFirstSwap(t, distlock.SQLWitness{DB: postgres.openBy(t, r.dsn), Dialect: distlock.Postgres})
+	return firstSwap(t, distlock.SQLWitness{DB: postgres.openBy(t, r.dsn), Dialect: distlock.Postgres})
 }
 
 const (
@@ -134,7 +134,7 @@ func TestANamesakeInAnotherRolesSchemaStaysUnread(t *testing.T) {
 	}
 }
 
-func TestANamesakeOfATrustedOwnerWarns(t *testing.T) {
+func TestANamesakeOfATrustedOwnerIsRefused(t *testing.T) {
 	for name, statements := range map[string][]string{
 		"the same owner":                     {giveOldToApp},
 		"the application's earlier table":    {giveOldToApp, createNewTable, "ALTER SCHEMA ns_app OWNER TO CURRENT_USER", "GRANT USAGE ON SCHEMA ns_app TO ns_app"},
@@ -148,8 +148,8 @@ func TestANamesakeOfATrustedOwnerWarns(t *testing.T) {
 		"a migration role owns the database": {"ALTER DATABASE ns OWNER TO ns_other"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := newRoles(t, statements...).warning(t); !strings.Contains(got, "has a row for this group") {
-				t.Errorf("got the warning %q, want one about the row", got)
+			if got := newRoles(t, statements...).warning(t); !strings.Contains(got, "has one, as after") {
+				t.Errorf("got %q, want a refusal because of the row", got)
 			}
 		})
 	}

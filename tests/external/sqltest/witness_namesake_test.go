@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -45,6 +47,9 @@ func newSchemas(t *testing.T, oldSchema, group string) schemas {
 	return s
 }
 
+const createNew = "CREATE TABLE namesake_new.namesake (LIKE namesake_old.namesake INCLUDING ALL);" +
+	"GRANT ALL ON namesake_new.namesake TO namesake"
+
 // witness returns a witness whose pool has a single connection.
 func (s schemas) witness(t *testing.T, driver string) distlock.SQLWitness {
 	db := database{driver: driver}.openBy(t, s.dsn)
@@ -52,15 +57,20 @@ func (s schemas) witness(t *testing.T, driver string) distlock.SQLWitness {
 	return distlock.SQLWitness{DB: db, Dialect: distlock.Postgres, Table: s.table}
 }
 
-// warningOfFirstSwap inserts the row of the group "g", and returns the warning that this causes.
-func warningOfFirstSwap(t *testing.T, w distlock.Witness) (warning string) {
+// firstSwap inserts the row of the group "g". It returns the refusal or the warning that this
+// causes.
+func firstSwap(t *testing.T, w distlock.Witness) (warning string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	ctx = base.WithNamesakeReport(ctx, func(text string) { warning += text })
+	_, _, loadErr := w.Load(ctx, "g")
 	version, swapped, err := w.Swap(ctx, "g", "", []byte("{}"))
-	if err != nil || !swapped || ctx.Err() != nil {
-		t.Fatalf("Swap() = %t, %v with the context's error %v, want true and no errors", swapped, err, ctx.Err())
+	if errors.Is(loadErr, distlock.ErrInvalid) && errors.Is(err, distlock.ErrInvalid) {
+		return err.Error()
+	}
+	if loadErr != nil || err != nil || !swapped {
+		t.Fatalf("Load() = %v and Swap() = %t, %v, want success, or ErrInvalid from both", loadErr, swapped, err)
 	}
 	first := warning
 	if _, swapped, err := w.Swap(ctx, "g", "", []byte("{}")); err != nil || swapped {
@@ -75,8 +85,8 @@ func warningOfFirstSwap(t *testing.T, w distlock.Witness) (warning string) {
 	return first
 }
 
-func TestWitnessWarnsOfTheSameGroupInAnotherSchema(t *testing.T) {
-	const advice = `set SQLWitness.Table to "namesake_old.namesake"`
+func TestWitnessRefusesTheSameGroupInAnotherSchema(t *testing.T) {
+	const advice = `has one, as after a change of search_path; set SQLWitness.Table to "namesake_old.namesake"`
 	const unread = `in schema "namesake_old" was not read`
 	run := func(statements ...string) func(*testing.T, schemas, *distlock.SQLWitness) {
 		return func(t *testing.T, s schemas, _ *distlock.SQLWitness) {
@@ -88,7 +98,7 @@ func TestWitnessWarnsOfTheSameGroupInAnotherSchema(t *testing.T) {
 	for name, c := range map[string]struct {
 		schema  string // "" means namesake_old
 		prepare func(*testing.T, schemas, *distlock.SQLWitness)
-		want    string // "" means no warning
+		want    string // "" means neither a refusal nor a warning
 	}{
 		"a new search path": {prepare: run(), want: advice},
 		"a qualified name in capitals": {want: advice, prepare: func(_ *testing.T, _ schemas, w *distlock.SQLWitness) {
@@ -104,79 +114,136 @@ func TestWitnessWarnsOfTheSameGroupInAnotherSchema(t *testing.T) {
 			"DELETE FROM namesake_old.namesake",
 			"CREATE VIEW namesake_new.namesake AS SELECT * FROM namesake_old.namesake",
 			"GRANT ALL ON namesake_new.namesake TO namesake")},
-		"a locked table": {want: unread, prepare: func(t *testing.T, s schemas, _ *distlock.SQLWitness) {
-			tx := begin(t, s.db, sql.LevelDefault)
-			t.Cleanup(func() { _ = tx.Rollback() })
-			exec(t, tx, "LOCK TABLE "+s.old)
-		}},
+		"an empty table from a migration": {want: advice, prepare: run(createNew)},
+		"a table that was moved":          {prepare: run("DELETE FROM namesake_old.namesake", "ALTER TABLE namesake_old.namesake SET SCHEMA namesake_new")},
+		"a leftover page":                 {prepare: run("UPDATE namesake_old.namesake SET group_name = 'g.locks-1'")},
 	} {
 		for _, driver := range []string{"pgx", "postgres"} {
 			t.Run(name+", "+driver, func(t *testing.T) {
 				s := newSchemas(t, cmp.Or(c.schema, "namesake_old"), "g")
 				w := s.witness(t, driver)
 				c.prepare(t, s, &w)
-				if got := warningOfFirstSwap(t, w); !strings.Contains(got, c.want) || c.want == "" && got != "" {
-					t.Errorf("got the warning %q, want %q", got, c.want)
+				if got := firstSwap(t, w); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+					t.Errorf("got %q, want %q", got, c.want)
 				}
 			})
 		}
 	}
 }
 
-// The connection may carry settings of the application's, such as the search path.
-func TestALockedNamesakeDoesNotCostTheConnection(t *testing.T) {
-	for _, driver := range []string{"pgx", "postgres"} {
-		t.Run(driver, func(t *testing.T) {
-			s := newSchemas(t, "namesake_old", "g")
-			w := s.witness(t, driver)
-			tx := begin(t, s.db, sql.LevelDefault)
-			defer func() { _ = tx.Rollback() }()
-			exec(t, tx, "LOCK TABLE "+s.old)
-			exec(t, w.DB, "SET application_name = 'kept'")
-			warningOfFirstSwap(t, w)
-			var name string
-			if err := w.DB.QueryRowContext(t.Context(), "SHOW application_name").Scan(&name); err != nil || name != "kept" {
-				t.Errorf("got the setting %q and the error %v, want the original connection's", name, err)
-			}
-		})
+// A migration may lock the old table at the very moment of the rollout.
+func TestALockedNamesakeIsWaitedFor(t *testing.T) {
+	for _, driver := range postgresDrivers {
+		for statement, want := range map[string]error{"LOCK": distlock.ErrInvalid, "DROP": nil} {
+			t.Run(driver+", "+statement, func(t *testing.T) {
+				s := newSchemas(t, "namesake_old", "g")
+				w, tx := s.witness(t, driver), begin(t, s.db, sql.LevelDefault)
+				exec(t, tx, statement+" TABLE "+s.old)
+				result := make(chan error, 1)
+				go func() { _, _, err := w.Load(t.Context(), "g"); result <- err }()
+				eventually(t, "Load waits or returns", func() bool { return len(result) > 0 || isBlocked(t, s.db, s.old) })
+				wants(t, "Commit", tx.Commit(), nil)
+				wants(t, "Load", <-result, want)
+			})
+		}
 	}
+}
+
+// isBlocked reports whether a statement is waiting for a lock on table.
+func isBlocked(t *testing.T, db *sql.DB, table string) bool {
+	return number(t, db, "SELECT COUNT(*) FROM pg_locks WHERE NOT granted AND relation = to_regclass('"+table+"')") > 0
 }
 
 func TestWitnessWithoutANamesakeDoesNotWarn(t *testing.T) {
 	each(t, func(t *testing.T, d database) {
-		if got := warningOfFirstSwap(t, d.witness(t, d.dsn(t, "0"))); got != "" {
+		if got := firstSwap(t, d.witness(t, d.dsn(t, "0"))); got != "" {
 			t.Errorf("got the warning %q, want none", got)
 		}
 	})
 }
 
-func TestAClusterLogsANamesakeAndStarts(t *testing.T) {
-	s := newSchemas(t, "namesake_old", "distlock")
-	log := newLog(t)
-	acquire(t, startWith(t, s.witness(t, "pgx"), "a", log, slog.LevelWarn), "key")
-	if got := strings.Count(log.String(), "namesake_old.namesake"); got != 1 {
-		t.Errorf("the log names the old table %d times, want once", got)
+func TestAClusterStopsBesideANamesakeUntilItIsCured(t *testing.T) {
+	for name, cure := range map[string]string{
+		"moved":   "ALTER TABLE namesake_old.namesake SET SCHEMA namesake_new", // the refusal has left no table
+		"copied":  createNew + "; INSERT INTO namesake_new.namesake TABLE namesake_old.namesake",
+		"deleted": "DELETE FROM namesake_old.namesake",
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, log := newSchemas(t, "namesake_old", "another group"), newLog(t)
+			w := s.witness(t, "pgx")
+			old := w
+			old.Table = "namesake_old.namesake"
+			first := startWith(t, old, "old", log, slog.LevelWarn)
+			wants(t, "Unlock", acquire(t, first, "key").Unlock(t.Context()), nil)
+			wants(t, "Leave", first.Leave(t.Context()), nil)
+
+			err := startWith(t, w, "new", log, slog.LevelWarn).WaitReady(t.Context())
+			wants(t, "WaitReady", err, distlock.ErrInvalid)
+			for _, want := range []string{`"namesake_old.namesake"`, "its own Group", "delete"} {
+				if !strings.Contains(fmt.Sprint(err), want) {
+					t.Errorf("got %v, want an error with %s", err, want)
+				}
+			}
+			exec(t, s.db, cure)
+			acquire(t, startWith(t, w, "cured", log, slog.LevelWarn), "key")
+		})
 	}
 }
 
-// A process asks before it writes its notice, and again when its own table has that row.
-func TestLoadReportsTheRecordsOfNamesakes(t *testing.T) {
-	for _, driver := range []string{"pgx", "postgres"} {
-		t.Run(driver, func(t *testing.T) {
-			w := newSchemas(t, "namesake_old", "g").witness(t, driver)
-			want := func(group, want string) {
-				t.Helper()
-				var got string
-				ctx := base.WithNamesakeRecords(t.Context(), func(record []byte, remedy string) { got += string(record) + " " + remedy })
-				if _, _, err := w.Load(ctx, group); err != nil || got != want {
-					t.Errorf("Load(%q) reports %q with the error %v, want %q", group, got, err, want)
-				}
-			}
-			const report = `{} set SQLWitness.Table to "namesake_old.namesake"`
-			want("g", report)
-			warningOfFirstSwap(t, w)
-			want("g", report)
-			want("h", "")
-		})
+// A leader's new connection must not carry its cluster to another table, where the other processes
+// wouldn't see its heartbeats.
+func TestALeaderDoesNotFollowANewSearchPath(t *testing.T) {
+	r, log := newRoles(t, giveOldToApp, "ALTER ROLE ns_app SET search_path = old"), newLog(t)
+	db := postgres.openBy(t, r.dsn)
+	db.SetMaxIdleConns(0) // so that every call has the latest setting
+	c := startWith(t, distlock.SQLWitness{DB: db, Dialect: distlock.Postgres}, "a", log, slog.LevelWarn)
+	acquire(t, c, "k")
+	exec(t, r.db, "ALTER ROLE ns_app RESET search_path")
+	eventually(t, "the log names the old table", func() bool { return strings.Contains(log.String(), "old.distlock_witness") })
+	if number(t, r.db, "SELECT COUNT(to_regclass('ns_app.distlock_witness'))") != 0 {
+		t.Error("the leader has created a second table")
 	}
+	exec(t, r.db, "ALTER ROLE ns_app SET search_path = old")
+	acquire(t, c, "another key")
+}
+
+// Tenants that already have a row each keep working with the same Group.
+func TestANamesakeOnlyMattersWithoutTheGroupsRow(t *testing.T) {
+	s := newSchemas(t, "namesake_old", "g")
+	w := s.witness(t, "pgx")
+	exec(t, s.db, "INSERT INTO "+s.old+" VALUES ('g.locks-1', 'v', '{}')")
+	for _, prepare := range []string{"SELECT", createNew} { // a leader's connection has a new search path
+		exec(t, s.db, prepare)
+		_, _, err := w.Swap(t.Context(), "g.locks-2", "", []byte("{}"))
+		wants(t, "a page without the record", err, distlock.ErrInvalid)
+	}
+
+	exec(t, s.db, "INSERT INTO namesake_new.namesake VALUES ('g', 'w', '{}')")
+	reports(t, w, "")
+	for name, want := range map[string]bool{"g": false, "g.locks-1": true} {
+		_, _, err := w.Load(t.Context(), name)
+		wants(t, "Load of "+name, err, nil)
+		if _, swapped, err := w.Swap(t.Context(), name, "", []byte("{}")); err != nil || swapped != want {
+			t.Errorf("inserting %s = %t, %v, want %t, nil", name, swapped, err, want)
+		}
+	}
+}
+
+func TestEveryTenantsSchemaIsSearched(t *testing.T) {
+	const tenants = 120 // more than one query reads
+	r := newRoles(t, fmt.Sprintf(`DO $$ BEGIN FOR i IN 1..%d LOOP EXECUTE format('
+		CREATE SCHEMA t%%1$s AUTHORIZATION ns_app;
+		CREATE TABLE t%%1$s.distlock_witness AS SELECT text ''t%%1$s'' AS group_name;
+		CREATE TABLE t%%1$s.distlock_fences AS SELECT %%2$s AS fence;
+		GRANT ALL ON ALL TABLES IN SCHEMA t%%1$s TO ns_app', i, i / %[1]d); END LOOP; END $$`, tenants))
+	db, last := postgres.openBy(t, r.dsn), fmt.Sprint("t", tenants)
+	w := distlock.SQLWitness{DB: db, Dialect: distlock.Postgres}
+	_, _, err := w.Load(t.Context(), last)
+	for _, err := range []error{err, distlock.SQLGuard{Dialect: distlock.Postgres}.CreateTable(t.Context(), db)} {
+		if !errors.Is(err, distlock.ErrInvalid) || !strings.Contains(err.Error(), last+".distlock_") {
+			t.Errorf("got %v, want ErrInvalid with the table in %s", err, last)
+		}
+	}
+	_, _, err = w.Load(t.Context(), "a new tenant")
+	wants(t, "Load of a new tenant", err, nil)
 }
