@@ -106,9 +106,10 @@ type SQLWitness struct {
 	// another schema has one. Tests and tenants with a schema each therefore need a Group each. To
 	// change tables, stop all processes, and move the group's rows or delete them.
 	//
-	// Reading a table can run its owner's code. The search therefore skips a table if its owner or its
-	// schema's owner is unrelated to your user, your table and your database. It also skips one that
-	// it may not read, or that has partitions or row security. The process then starts with a warning.
+	// Reading a table can run its owner's code. The search therefore skips a table if its owner or
+	// its schema's owner is unrelated to your user, your table and your database. It also skips one
+	// that it may not read, or that has partitions or row security. The process then starts with a
+	// warning.
 	Table string
 }
 

@@ -36,8 +36,8 @@ func (t Table) Create(ctx context.Context, tx Querier) error {
 	}
 	switch err := t.checkDefects(ctx, tx); {
 	// PostgreSQL resolves names in the latest catalog, but queries it in the transaction's snapshot.
-	// So another process has just created the table. We can see neither its columns nor its floor row,
-	// and leave both to that process.
+	// So another process has just created the table. We can see neither its columns nor its floor
+	// row, and leave both to that process.
 	case errors.Is(err, sql.ErrNoRows) && t.hasTable(ctx, tx):
 		return nil
 	case err != nil:
