@@ -28,7 +28,7 @@ const (
 type ledger struct {
 	Database distlock.Dialect
 	DSN      string // PostgreSQL only
-	Schema   string // PostgreSQL only: the run's own schema in the user's database
+	Schema   string // the run's Group, and on PostgreSQL its own schema in the user's database
 	File     string // SQLite only
 }
 
@@ -41,7 +41,13 @@ func newLedger(o options, folder string, m mode) ledger {
 	}
 }
 
-func (b ledger) guard() distlock.SQLGuard { return distlock.SQLGuard{Dialect: b.Database} }
+// guard names its schema, because other runs may have tokens in theirs.
+func (b ledger) guard() distlock.SQLGuard {
+	if b.Database == distlock.Postgres {
+		return distlock.SQLGuard{Dialect: b.Database, Table: b.Schema + ".distlock_fences"}
+	}
+	return distlock.SQLGuard{Dialect: b.Database}
+}
 
 func (b ledger) open() (*sql.DB, error) {
 	if b.Database == distlock.Postgres {

@@ -24,8 +24,8 @@ func ReportRisk(ctx context.Context, risk string) {
 
 type namesakeKey struct{}
 
-// WithNamesakeReport is like WithRiskReport, for a store that creates a group's record and finds
-// another one for that group. The text says where, and what to do about it.
+// WithNamesakeReport is like WithRiskReport, for a store that creates a group's record and can't
+// rule out another one for that group. The text says where, and what to do about it.
 func WithNamesakeReport(ctx context.Context, report func(text string)) context.Context {
 	return context.WithValue(ctx, namesakeKey{}, report)
 }
@@ -34,21 +34,6 @@ func WithNamesakeReport(ctx context.Context, report func(text string)) context.C
 func NamesakeReport(ctx context.Context) func(text string) {
 	report, _ := ctx.Value(namesakeKey{}).(func(string))
 	return report
-}
-
-type namesakeRecordsKey struct{}
-
-// WithNamesakeRecords returns a context for a read of the witness store. Before the store returns,
-// it calls found for each record that it has for the group in another place. The remedy says how to
-// use that place instead.
-func WithNamesakeRecords(ctx context.Context, found func(record []byte, remedy string)) context.Context {
-	return context.WithValue(ctx, namesakeRecordsKey{}, found)
-}
-
-// NamesakeRecords returns the function that was passed to WithNamesakeRecords, or nil.
-func NamesakeRecords(ctx context.Context) func(record []byte, remedy string) {
-	found, _ := ctx.Value(namesakeRecordsKey{}).(func([]byte, string))
-	return found
 }
 
 type timeKey struct{}
