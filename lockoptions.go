@@ -34,6 +34,7 @@ type lockOptions struct {
 // Limits on a single request.
 const (
 	maxLimit    = wire.MaxUnits
+	minLockTime = time.Millisecond                // for TTL, Detached and Cooldown
 	maxLockTime = wire.MaxTime * time.Millisecond // for TTL, Detached, Cooldown and Wait
 	maxValue    = wire.MaxValue                   // bytes
 	maxLockAll  = wire.MaxKeys                    // keys of one LockAll
@@ -66,7 +67,7 @@ func Weight(n int) LockOption {
 }
 
 // TTL expires the lock d after Lock returns, even if the process is still running. Lock.Extend
-// resets the timer. d must be positive and at most 30 days. The lock can still be lost sooner; for
+// resets the timer. d must be between 1ms and 30 days. The lock can still be lost sooner; for
 // a minimum hold time, use [Detached].
 //
 // If the lock expires during Do, or Unlock is called after it expired, Config.Logger receives a
@@ -75,14 +76,14 @@ func Weight(n int) LockOption {
 func TTL(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.ttl = d
-		checkTime(&o.errs, "TTL", d, 1)
+		checkTime(&o.errs, "TTL", d)
 	}
 }
 
 // Detached keeps the key locked for d, even if the process is paused, is partitioned or exits, and
 // even if the cluster is replaced. Use it for work that cannot notice a lost lock, or for a lock
 // that must outlive its process. The lock can still be unlocked early, or released or adopted
-// through its Handle. d must be positive and at most 30 days.
+// through its Handle. d must be between 1ms and 30 days.
 //
 // The expiry counts from a moment during Lock, so a process that dies just before Lock returns may
 // leave the key locked. No single wall clock can shorten d. Downtime can prolong it, and so can
@@ -100,15 +101,15 @@ func TTL(d time.Duration) LockOption {
 func Detached(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.detached = d
-		checkTime(&o.errs, "Detached", d, 1)
+		checkTime(&o.errs, "Detached", d)
 	}
 }
 
 // Cooldown keeps the key locked for d if the lock is released by anything other than its holder's
 // Unlock, since the holder's code may still be running. It applies after expiry, session loss,
 // ForceUnlock, Revoke and Release, and when the process leaves while holding the lock, but not
-// after Adopt. An Unlock that never reaches the cluster counts as session loss. d must be at most
-// 30 days; zero disables the cooldown.
+// after Adopt. An Unlock that never reaches the cluster counts as session loss. d must be between
+// 1ms and 30 days; zero disables the cooldown.
 //
 // The cooldown also applies to a grant that never reached its caller, because the cluster cannot
 // tell the difference. A waiter on a dead machine can therefore block the key for d, and a TryLock
@@ -121,7 +122,12 @@ func Detached(d time.Duration) LockOption {
 func Cooldown(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.cooldown = d
-		checkTime(&o.errs, "Cooldown", d, 0)
+		switch {
+		case d < 0:
+			o.errs.Invalid("Cooldown", d, "it must not be negative")
+		case d > 0:
+			checkTime(&o.errs, "Cooldown", d)
+		}
 	}
 }
 
@@ -136,7 +142,8 @@ func Wait(d time.Duration) LockOption {
 			o.errs.Invalid("Wait", d, "it must be positive; use TryLock to avoid waiting")
 			return
 		}
-		checkTime(&o.errs, "Wait", d, 1)
+		// A short wait is safe, and is often what remains of a deadline.
+		checkTime(&o.errs, "Wait", max(d, minLockTime))
 	}
 }
 
@@ -179,12 +186,14 @@ func checkUnits(errs *input.Errors, option string, n int) {
 	}
 }
 
-func checkTime(errs *input.Errors, option string, d, least time.Duration) {
+// checkTime validates a duration for which a key stays locked. One below minLockTime has almost
+// certainly lost its unit, and the key would be free before the caller's work begins.
+func checkTime(errs *input.Errors, option string, d time.Duration) {
 	switch {
-	case d < 0 && least == 0:
-		errs.Invalid(option, d, "it must not be negative")
-	case d < least:
+	case d <= 0:
 		errs.Invalid(option, d, "it must be positive; omit the option if you don't need it")
+	case d < minLockTime:
+		errs.Invalid(option, d, "it must be at least %v; a plain number counts nanoseconds, so give it a unit, as in 30*time.Second", minLockTime)
 	case d > maxLockTime:
 		errs.Limit("%s of %v; at most 30 days", option, d)
 	}

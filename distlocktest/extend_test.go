@@ -51,6 +51,8 @@ func TestExtendRefusesWrongArguments(t *testing.T) {
 		wantErr(t, m.Extend(t.Context(), lock(t, m, "plain").Handle(), time.Hour), distlock.ErrInvalid)
 		wantErr(t, m.Extend(t.Context(), "detached", time.Hour), distlock.ErrInvalid)
 		wantErr(t, m.Extend(t.Context(), detached, 0), distlock.ErrInvalid)
+		wantErr(t, m.Extend(t.Context(), detached, 30000), distlock.ErrInvalid) // meant as milliseconds
+		wantErr(t, lock(t, m, "renewed", distlock.TTL(time.Minute)).Extend(t.Context(), 30), distlock.ErrInvalid)
 		wantErr(t, m.Extend(t.Context(), detached, 31*24*time.Hour), distlock.ErrLimit)
 		c.Cut(0)
 		wantErr(t, m.Extend(within(t, 5*time.Second), detached, time.Hour), distlock.ErrNoQuorum)
