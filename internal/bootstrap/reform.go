@@ -17,6 +17,7 @@ import (
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -124,6 +125,9 @@ func (dr *Driver) reformLeaderless(ctx context.Context, cluster wire.UUID, befor
 			return err
 		}
 	}
+	if err := dr.checkNames(gone); err != nil {
+		return err
+	}
 	if refusal := s.CheckReform(gone); refusal.Kind != rules.NoRefusal {
 		return advice.ReformRefused(refusal, s.Count())
 	}
@@ -168,11 +172,26 @@ func (dr *Driver) findSuccessor(ctx context.Context, ended wire.UUID) (name stri
 	return dr.recognizeAll(answers).Successor(answers, ended)
 }
 
+// checkNames rejects the words in gone that are neither an address nor a known name. They are typos
+// or parts of a remark, so nobody can tell which process the operator has confirmed with them.
+func (dr *Driver) checkNames(gone []string) error {
+	unknown := slices.DeleteFunc(slices.Clone(gone), func(word string) bool {
+		return discovery.Dialable(word) == nil || dr.KnowsName(word)
+	})
+	if len(unknown) > 0 {
+		return advice.UnknownNames(unknown)
+	}
+	return nil
+}
+
 // checkUnnamed probes the seed addresses that the operator didn't list as stopped. It returns an
-// error if the unresponsive addresses could hide another cluster.
+// error if the unresponsive addresses could hide another cluster, or if checkNames does.
 func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 	if len(gone) == 0 {
 		return nil
+	}
+	if err := dr.checkNames(gone); err != nil {
+		return err
 	}
 	unnamed, unplaced := dr.splitByNames(gone)
 	answers := dr.prober.Ask(ctx, identityProbe(), anyoneAt(addrsOf(unnamed))...)
@@ -188,11 +207,15 @@ func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 }
 
 // splitByNames matches the seed list against the names that the operator listed as stopped. It
-// returns the potential voters that the operator didn't name, and the names that match no seed
-// address.
+// returns the potential voters that the operator didn't name, and the known names that match no
+// seed address. An address that isn't in the seed list stands for no other address.
 func (dr *Driver) splitByNames(gone []string) (unnamed []gossip.Member, unplaced []string) {
 	members := dr.peers.Gossip.Members()
-	unplaced = slices.Clone(gone)
+	known := dr.knownMembers()
+	unplaced = slices.DeleteFunc(slices.Clone(gone), func(name string) bool {
+		addr, isKnown := known[name]
+		return !isKnown || addr != name && slices.Contains(gone, addr) // don't count one process twice
+	})
 	for _, addr := range inFamily(dr.peers.ConfiguredAddresses(), dr.peers.Gossip.Advertised()) {
 		m := gossip.Member{Meta: gossip.Meta{Name: addr, Addr: addr, MayVote: true}}
 		if i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.Addr == addr }); i >= 0 {
@@ -301,7 +324,7 @@ func (dr *Driver) reformByFile() {
 	if dr.cfg.Dir == "" {
 		return
 	}
-	gone, err := store.ConsumeReformFile(dr.cfg.Dir, dr.knowsName)
+	gone, err := store.ConsumeReformFile(dr.cfg.Dir, dr.KnowsName)
 	// Don't leave an empty file behind for good, because an older release would act on it.
 	if errors.Is(err, store.ErrNoNames) && !dr.contact.Leaderless() && dr.grace.Status().Grants {
 		err = errors.Join(errNothingToRepair, store.RemoveReformFile(dr.cfg.Dir))
@@ -322,9 +345,24 @@ func (dr *Driver) reformByFile() {
 	})
 }
 
-// knowsName reports whether this process knows of a member, running or not, with the given name.
-func (dr *Driver) knowsName(name string) bool {
+// KnowsName reports whether this process knows of a member, running or not, with the given name.
+// That covers every name that its log, its errors and its dashboard report as missing.
+func (dr *Driver) KnowsName(name string) bool {
+	_, isKnown := dr.knownMembers()[name]
+	return isKnown
+}
+
+// knownMembers returns the last known address of each member by its name, or "" if it has none.
+func (dr *Driver) knownMembers() map[string]string {
+	known := map[string]string{advice.Unnamed: ""}
+	for _, s := range dr.witness.LastSeen().Servers {
+		known[s.Name] = s.Addr
+	}
 	voters, _ := dr.voters.Others()
-	known := slices.Concat(voters, dr.peers.Gossip.Members(), dr.prober.rememberedServers())
-	return slices.ContainsFunc(known, func(m gossip.Member) bool { return m.Name == name })
+	newest, _ := dr.prober.NewestVoters()
+	for _, m := range slices.Concat(dr.prober.rememberedServers(), dr.prober.NeededByReform(), dr.prober.UnresponsiveCandidates(),
+		voters, newest, dr.peers.Gossip.Members()) {
+		known[m.Name] = m.Addr
+	}
+	return known
 }

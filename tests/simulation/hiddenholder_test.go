@@ -188,7 +188,8 @@ func TestVirtualReformCountsTheSilentAddresses(t *testing.T) {
 		for _, m := range w.Members[2:] {
 			m.Crash()
 		}
-		w.Succeeds(survivor.Cluster().Reform(w.Until(10*time.Second), "m1", "m2", "m3", "m4"))
+		// The survivor has never met the last two, so it only knows their addresses.
+		w.Succeeds(survivor.Cluster().Reform(w.Until(10*time.Second), "m1", "m2", w.Members[3].Config.Bind, w.Members[4].Config.Bind))
 		w.Unlock(survivor.Lock("k"))
 	})
 }

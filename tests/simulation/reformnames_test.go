@@ -46,3 +46,26 @@ func TestVirtualReformCoversOnlyTheNamedInAGracePeriod(t *testing.T) {
 		}
 	})
 }
+
+// One of four machines has died, and its replacement can't reach the other three. Whatever the
+// operator adds to the dead machine's address must not stand for those.
+func TestVirtualReformCountsNoUnknownWord(t *testing.T) {
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(5, world.OnDisk, func(m *world.Member) { m.Config.Expect = 3 })
+		old, dead, next := w.Members[:3], w.Members[3], w.Members[4]
+		w.JoinAll(old...)
+		held := old[0].Lock("k")
+		isolate(w, dead, next)
+		c := next.Start()
+		time.Sleep(10 * time.Second)
+
+		err := c.Reform(w.Until(10*time.Second), dead.Config.Bind, "(disk", "is", "dead)")
+		w.WantFailure("Reform with a remark", err, `"(disk", "is", "dead)"`)
+		err = c.Reform(w.Until(10*time.Second), dead.Config.Bind, "14:30", "10.0.0.11:7950", "10.0.0.1:7905")
+		w.WantFailure("Reform with unlisted addresses", err, "unreachable addresses")
+		reformByFile(next, dead.Config.Bind+" (disk is dead)")
+		time.Sleep(10 * time.Second)
+		w.WantLogged("(disk")
+		staysTheOnlyHolder(w, held, next, 6*time.Second)
+	})
+}

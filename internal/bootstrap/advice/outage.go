@@ -33,7 +33,7 @@ func (p Process) BeforeOpening() Outage {
 	case !p.witnessDecides():
 		o.Unaccounted = Gone(p.Roll, p.seesTooFew())
 	case p.witnessNeedsReform():
-		o.Unaccounted = []string{unnamed}
+		o.Unaccounted = []string{Unnamed}
 	}
 	return o
 }

@@ -51,10 +51,16 @@ func UnnamedAddresses(silent []string) error {
 		"stop those processes and list each one by name or address", strings.Join(silent, ", "))
 }
 
+// UnknownNames returns Reform's error for words that are neither an address nor a known name.
+func UnknownNames(words []string) error {
+	return fmt.Errorf("neither an address nor the name of a member that this process knows: %s; "+
+		"check the spelling, or give that process's address as host:port; in the file, begin a remark with #", quoteAll(words))
+}
+
 // UnknownVoters returns the error with which Reform fails if the operator named no members and this
 // process doesn't know who the voters were. The message lists the given unresponsive servers.
 func UnknownVoters(silent []string) error {
-	const text = "this process does not know who the voters were: name the members that have stopped"
+	const text = "this process does not know who the voters were: name the members that have stopped, or give their addresses"
 	if len(silent) == 0 {
 		return errors.New(text)
 	}

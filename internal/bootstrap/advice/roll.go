@@ -14,8 +14,8 @@ import (
 // maxNamed limits how many names or addresses appear in one message.
 const maxNamed = 8
 
-// unnamed is a placeholder for missing processes whose addresses are unknown.
-const unnamed = "every missing process"
+// Unnamed is a placeholder for missing processes whose addresses are unknown.
+const Unnamed = "every missing process"
 
 var outcomes = map[rules.Outcome]string{
 	rules.NotYet:         "no answer yet",
@@ -121,14 +121,14 @@ func Gone(r rules.Roll, tooFew bool) (gone []string) {
 	switch obstacle := r.Blocker(); {
 	case obstacle == rules.OtherCluster, r.HasOtherSecret():
 	case tooFew && len(r.Missing()) == 0, obstacle == rules.NothingListed:
-		return []string{unnamed}
+		return []string{Unnamed}
 	case tooFew:
 		waitedFor = r.Missing()
 	case obstacle == rules.UnaccountedAddresses:
 		waitedFor = r.Unaccounted()
 	}
 	for _, e := range waitedFor {
-		gone = append(gone, cmp.Or(e.Addr, unnamed))
+		gone = append(gone, cmp.Or(e.Addr, Unnamed))
 	}
 	return gone
 }

@@ -94,15 +94,15 @@ func NamesOf(all ...[]Probed) (names []string) {
 // Reform.
 type UnnamedAddresses struct {
 	Answers   []ProbeResult
-	Unplaced  int  // how many processes the operator named whose address is unknown
+	Unplaced  int  // how many known members the operator named that match no seed address
 	Voters    int  // Config.Voters
 	HasRecord bool // the witness has a record that can be trusted
 }
 
 // MayHideCluster reports whether the unresponsive addresses could hide another cluster. Each
-// process that the operator named but whose address is unknown is assumed to account for one
-// address. Addresses that refused the connection are accounted for first, because the operator most
-// likely meant those.
+// known member that the operator named but that matches no seed address is assumed to account for
+// one address. Addresses that refused the connection are accounted for first, because the operator
+// most likely meant those.
 func (u UnnamedAddresses) MayHideCluster() (silent []string, mayHide bool) {
 	closed := 0
 	for _, a := range u.Answers {

@@ -98,8 +98,8 @@ func RemoveReformFile(dir string) error {
 	return errors.Join(os.RemoveAll(filepath.Join(dir, reformFile)), syncDir(dir))
 }
 
-// parseReformFile returns the names in file, sorted. It omits duplicates, because each unknown name
-// accounts for one unresponsive address.
+// parseReformFile returns the names in file, sorted. It omits duplicates, because a name can
+// account for an unresponsive address.
 func parseReformFile(file []byte, isName func(string) bool) (names []string, _ error) {
 	text, err := discovery.Text(file)
 	if err != nil {

@@ -264,15 +264,15 @@ func (s *Swarm) tryRepair(waiting []*world.Replica, namesGone bool) bool {
 		s.restartEmpty(r)
 	}
 	s.Settle()
-	var gone []string
+	var lost []*world.Replica
 	for _, r := range s.Created {
 		if namesGone && !slices.ContainsFunc(s.Replicas, func(o *world.Replica) bool { return o.Name == r.Name }) {
-			gone = append(gone, r.Name)
+			lost = append(lost, r)
 		}
 	}
 	advised, others := Split(waiting, advises("Reform"))
 	for _, r := range append(advised, others...) {
-		if s.Reform(r, gone...) {
+		if gone := namesOrAddresses(r, lost); s.Reform(r, gone...) {
 			s.reformAccepted = true
 			if len(gone) > 0 || r.Cluster() == nil {
 				s.repeatRefusedFile(r, gone)
@@ -281,6 +281,20 @@ func (s *Swarm) tryRepair(waiting []*world.Replica, namesGone bool) bool {
 		}
 	}
 	return len(stuck) > 0
+}
+
+// namesOrAddresses lists the lost processes as Reform on r asks for them: by name if r knows it,
+// and otherwise by address.
+func namesOrAddresses(r *world.Replica, lost []*world.Replica) (gone []string) {
+	n := r.RunningNode()
+	for _, l := range lost {
+		if n != nil && n.Driver.KnowsName(l.Name) {
+			gone = append(gone, l.Name)
+		} else {
+			gone = append(gone, l.IP+":7950")
+		}
+	}
+	return gone
 }
 
 // repeatRefusedFile rewrites r's "reform" file if the log shows that it was rejected. A Reform with
