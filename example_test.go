@@ -2,6 +2,7 @@ package distlock_test
 
 import (
 	"context"
+	"crypto/rand"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -150,9 +151,10 @@ func ExampleCluster_CheckFence() {
 // Processes with a witness need no Peers: they find each other through its record.
 func ExampleWitness() {
 	witness := distlocktest.NewWitness() // in production: SQLWitness, or contrib/kubewitness
+	secret := rand.Text() + rand.Text()  // in production: from your secret store
 	var shops []*distlock.Cluster
 	for range 2 {
-		shop, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Witness: witness})
+		shop, err := distlock.Join(distlock.Config{Group: "shop", Bind: "127.0.0.1:0", Witness: witness, Secret: secret})
 		if err != nil {
 			panic(err)
 		}

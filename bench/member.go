@@ -73,6 +73,7 @@ func (m *member) execute(c command) answer {
 func (m *member) join(ctx context.Context, j *join) (err error) {
 	cfg := distlock.Config{
 		Name: j.Name, Bind: j.Bind, Peers: j.Peers, Expect: members, DataDir: j.Dir, Secret: j.Secret,
+		Insecure:    j.Secret == "",
 		NoVote:      j.NoVote,
 		JoinTimeout: time.Hour, // ctx ends earlier
 		Logger:      slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelInfo})),

@@ -15,7 +15,7 @@ import (
 func ExampleNewWitness() {
 	ctx := context.Background()
 	witness := distlocktest.NewWitness()
-	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Witness: witness})
+	cluster, err := distlock.Join(distlock.Config{Group: "distlock", Bind: "127.0.0.1:0", Insecure: true, Witness: witness})
 	if err != nil {
 		panic(err)
 	}

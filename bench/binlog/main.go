@@ -56,6 +56,7 @@ func run(ctx context.Context) error {
 	fmt.Fprintf(os.Stdout, "Server %s, binlog_format=%s, binlog_row_image=%s\n\n", version, format, image)
 
 	cfg := distlock.Config{
+		Group:   "distlock",
 		Peers:   voters,
 		Secret:  rand.Text() + rand.Text(),
 		Witness: distlock.SQLWitness{DB: db, Dialect: distlock.MySQL},

@@ -38,15 +38,23 @@ func (m *machine) join(cfg distlock.Config) string {
 
 func TestLongRunIgnoresOnePeerThatRejectsIt(t *testing.T) {
 	m := newMachine(t)
-	m.env = append(m.env, "DISTLOCK_PEERS="+m.join(distlock.Config{Group: "other"})+","+m.service.Status().Addr)
+	m.env = append(m.env, "DISTLOCK_PEERS="+m.join(distlock.Config{Group: "other", Insecure: true})+","+m.service.Status().Addr)
 	m.run("k", "echo", "ran").ends(0, "ran")
+}
+
+func TestLongRunCannotJoinALoneServiceWithoutASecret(t *testing.T) {
+	m := newMachine(t)
+	m.env = append(m.env, "DISTLOCK_SECRET=", "DISTLOCK_PEERS="+m.join(distlock.Config{}))
+	m.run("k", "true").ends(exitSettings, "the service needs the same setting")
+	m.env = append(m.env, "DISTLOCK_INSECURE=true")
+	m.run("k", "true").ends(exitSettings, "the service needs the same setting")
 }
 
 // The help promises this.
 func TestLongRunJoinsAClusterThatHasOnlyAWitness(t *testing.T) {
 	m := newMachine(t)
-	addr := m.join(distlock.Config{Witness: distlocktest.NewWitness(), SessionTTL: sessionTTL})
-	m.env = slices.Concat(m.env, []string{"DISTLOCK_SECRET=", "DISTLOCK_PEERS="})
+	addr := m.join(distlock.Config{Group: "distlock", Witness: distlocktest.NewWitness(), Insecure: true, SessionTTL: sessionTTL})
+	m.env = slices.Concat(m.env, []string{"DISTLOCK_SECRET=", "DISTLOCK_INSECURE=true", "DISTLOCK_PEERS="})
 	m.run("k", "true").ends(exitSettings, "witness")
 	m.env = append(m.env, "DISTLOCK_PEERS="+addr)
 	m.run("k", "echo", "ran").ends(0, "ran")

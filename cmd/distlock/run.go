@@ -55,9 +55,10 @@ forwarded. Under systemd, stop the unit with systemctl and set SuccessExitStatus
 If the lock is lost, or distlock is killed or paused, COMMAND and its children get SIGTERM followed
 by SIGKILL, as do any processes that COMMAND leaves behind. Ctrl-Z does not suspend COMMAND.
 
-Configuration comes from ConfigFromEnv. DISTLOCK_PEERS is required, and most clusters also need
-DISTLOCK_GROUP and either DISTLOCK_SECRET or DISTLOCK_SECRET_FILE. You can reuse your service's
-environment: the CLI picks its own name and port, never votes and has no data directory.
+Configuration comes from ConfigFromEnv. DISTLOCK_PEERS is required, and so is the cluster's
+secret in DISTLOCK_SECRET or DISTLOCK_SECRET_FILE, or else DISTLOCK_INSECURE=true. The service needs
+the same setting, even on loopback. Most clusters also need DISTLOCK_GROUP. You can reuse your
+service's environment: the CLI picks its own name and port, never votes and has no data directory.
 DISTLOCK_JOIN_TIMEOUT limits the time to join. It defaults to -w (minimum 5 s), or else 30 s.
 
 The CLI cannot read a witness. If your cluster relies on one for discovery, set DISTLOCK_PEERS just

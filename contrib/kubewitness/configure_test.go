@@ -118,3 +118,10 @@ func TestPodWithoutASecretGetsTheSameAdvice(t *testing.T) {
 	_, err := distlock.Start(m.configure(t, distlock.Config{}))
 	wantError(t, err, "set Secret", "Bind to 127.0.0.1:0 and Expect to 1", "each grant the same locks")
 }
+
+// Configure must not fill in the default, or a pod that has lost its Group would use another Lease.
+func TestPodWithoutAGroupDoesNotStart(t *testing.T) {
+	_, m := newFakeAPI(t)
+	_, err := distlock.Start(m.configure(t, distlock.Config{Bind: "127.0.0.1:0", Peers: []string{"127.0.0.1:1"}, Insecure: true}))
+	wantError(t, err, "Config.Group", "DISTLOCK_GROUP=distlock")
+}

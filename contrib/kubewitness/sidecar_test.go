@@ -32,7 +32,7 @@ func TestFirstStartWaitsWhileSidecarsAreListed(t *testing.T) {
 	var listed atomic.Pointer[[]string]
 	listed.Store(&oldPods)
 	cluster, err := distlock.Start(m.configure(t, distlock.Config{
-		Group: group, Bind: "127.0.0.1:0", SessionTTL: 2 * time.Second, WitnessTimeout: 8 * time.Second,
+		Group: group, Bind: "127.0.0.1:0", Insecure: true, SessionTTL: 2 * time.Second, WitnessTimeout: 8 * time.Second,
 		Discover: func(context.Context) ([]string, error) { return *listed.Load(), nil },
 	}))
 	if err != nil {

@@ -1,4 +1,5 @@
-// This example is a web shop whose processes share locks. Start a cluster in three terminals:
+// This example is a web shop whose processes share locks. Generate a secret with
+// "openssl rand -base64 32", export it as DISTLOCK_SECRET in three terminals, and start a cluster:
 //
 //	go run ./examples/http -bind 127.0.0.1:7951 -http 127.0.0.1:8081 \
 //		-peers 127.0.0.1:7952,127.0.0.1:7953
@@ -64,7 +65,7 @@ func run(order func(distlock.Locker) http.Handler) {
 	flag.StringVar(&cfg.Bind, "bind", cfg.Bind, fmt.Sprintf("TCP and UDP listen address for cluster traffic (default %q)", defaultBind))
 	flag.StringVar(&cfg.DataDir, "data", cfg.DataDir, "directory for the lock log (default: in memory)")
 	flag.IntVar(&cfg.Expect, "expect", cfg.Expect, "number of shops required to bootstrap the cluster; 0 means 3, and 1 lets a shop run without peers")
-	flag.BoolVar(&cfg.Insecure, "insecure", cfg.Insecure, "allow an externally reachable -bind without DISTLOCK_SECRET (no authentication)")
+	flag.BoolVar(&cfg.Insecure, "insecure", cfg.Insecure, "allow running without DISTLOCK_SECRET (no authentication)")
 	flag.DurationVar(&cfg.JoinTimeout, "join", cmp.Or(cfg.JoinTimeout, defaultJoin), "how long to wait for the other shops")
 	peers := flag.String("peers", "", "comma-separated -bind addresses or DNS names of the other shops")
 	web := flag.String("http", "127.0.0.1:8081", "listen address for the shop; also serves /startupz, /livez and /readyz")

@@ -158,7 +158,7 @@ func TestThreeTerminals(t *testing.T) {
 	binds, webs := addrs[:3], addrs[3:]
 	shops := make([]*shop, 3)
 	for i := range shops {
-		shops[i] = start(t, "main", webs[i], "-bind", binds[i], "-peers", binds[(i+1)%3]+","+binds[(i+2)%3])
+		shops[i] = start(t, "main", webs[i], "-insecure", "-bind", binds[i], "-peers", binds[(i+1)%3]+","+binds[(i+2)%3])
 	}
 	for _, s := range shops {
 		s.waitUntilServing(t)
@@ -192,7 +192,7 @@ func testWaitingShop(t *testing.T) {
 	t.Parallel()
 	addrs := freeAddrs(t, 4)
 	web, bind, status, missing := addrs[0], addrs[1], addrs[2], addrs[3]
-	s := start(t, "main", web, "-bind", bind, "-status", status, "-peers", missing, "-join", timeLimit(t, 8*time.Second).String())
+	s := start(t, "main", web, "-insecure", "-bind", bind, "-status", status, "-peers", missing, "-join", timeLimit(t, 8*time.Second).String())
 	// The long tier takes the first line. A shop that stalls may log before it has tried its peers.
 	line := s.waitForLine(t, testseed.ByTier(t, missing, ""))
 	if !strings.Contains(line, "still joining") || !strings.Contains(line, missing) {

@@ -182,7 +182,7 @@ func shopAndOther(t *testing.T, dir string, args ...string) (*shop, *distlock.Cl
 	addrs := freeAddrs(t, 4)
 	binds, web := addrs[:3], addrs[3]
 	peers := binds[1] + "," + binds[2]
-	shop := start(t, "slow", web, append([]string{"-name", "shop", "-bind", binds[0], "-peers", peers, "-data", dir}, args...)...)
+	shop := start(t, "slow", web, append([]string{"-insecure", "-name", "shop", "-bind", binds[0], "-peers", peers, "-data", dir}, args...)...)
 	joined := make(chan error, 2)
 	var others [2]*distlock.Cluster
 	var dirs [2]string
@@ -192,7 +192,7 @@ func shopAndOther(t *testing.T, dir string, args ...string) (*shop, *distlock.Cl
 	for i := range others {
 		go func() { // ends with Join
 			var err error
-			others[i], err = distlock.Join(distlock.Config{Name: fmt.Sprint("other ", i), Bind: binds[1+i], Peers: binds, DataDir: dirs[i]})
+			others[i], err = distlock.Join(distlock.Config{Name: fmt.Sprint("other ", i), Bind: binds[1+i], Peers: binds, DataDir: dirs[i], Insecure: true})
 			joined <- err
 		}()
 	}

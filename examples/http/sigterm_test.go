@@ -47,7 +47,7 @@ func slowOrder(locker distlock.Locker) http.Handler {
 func TestSIGTERMWhileJoining(t *testing.T) {
 	t.Parallel()
 	addrs := freeAddrs(t, 2)
-	shop := start(t, "main", "127.0.0.1:0", "-bind", addrs[0], "-peers", addrs[1], "-join", "1h")
+	shop := start(t, "main", "127.0.0.1:0", "-insecure", "-bind", addrs[0], "-peers", addrs[1], "-join", "1h")
 	within(t, 10*time.Second, "it is there", func() bool { return listens(addrs[0]) })
 	if err := shop.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 // fleet starts and stops the child processes. Only one goroutine calls its methods.
 type fleet struct {
 	verbose  bool
+	secret   string            // keeps the machine's other users out of the cluster
 	addrs    []string          // in the order of names
 	children map[string]*child // the latest instance of each process
 	pipe     *os.File          // the standard output of all children
@@ -40,7 +42,7 @@ func newFleet(verbose bool) (*fleet, error) {
 		return nil, err
 	}
 	f := &fleet{
-		verbose: verbose, addrs: addrs, children: map[string]*child{},
+		verbose: verbose, secret: rand.Text() + rand.Text(), addrs: addrs, children: map[string]*child{},
 		pipe: w, events: make(chan event), closing: make(chan struct{}),
 	}
 	f.reader.Go(func() { f.read(r) }) // ended by close
@@ -64,6 +66,7 @@ func (f *fleet) read(pipe *os.File) {
 func (f *fleet) start(name string) error {
 	cfg := subprocess.Config{
 		Args:   append([]string{workerMode, name, f.addrs[slices.Index(names, name)]}, f.addrs...),
+		Env:    []string{"DISTLOCK_SECRET=" + f.secret},
 		Stdout: f.pipe,
 	}
 	if f.verbose {

@@ -40,7 +40,7 @@ type worker struct {
 // serve joins the cluster and runs the jobs.
 func (w worker) serve(stop context.Context, bind string, peers []string) error {
 	cluster, err := distlock.JoinContext(stop, distlock.Config{
-		Name: w.name, Bind: bind, Peers: peers, SessionTTL: sessionTTL, Logger: slog.Default(),
+		Name: w.name, Bind: bind, Peers: peers, Secret: os.Getenv("DISTLOCK_SECRET"), SessionTTL: sessionTTL, Logger: slog.Default(),
 	})
 	if err != nil {
 		return err

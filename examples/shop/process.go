@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,9 @@ import (
 
 	"github.com/godistlock/distlock/internal/sim/subprocess"
 )
+
+// secret keeps the machine's other users out of the shops' cluster.
+var secret = rand.Text() + rand.Text()
 
 // process is the parent's handle to a shop process.
 type process struct {
@@ -26,7 +30,7 @@ type process struct {
 // even on error.
 func open(ctx context.Context, o options, b ledger, m mode, names ...string) (shops []*process, err error) {
 	for _, name := range names {
-		p, err := launch(start{Name: name, Mode: m, Ledger: b, Logged: o.verbose})
+		p, err := launch(start{Name: name, Secret: secret, Mode: m, Ledger: b, Logged: o.verbose})
 		if p != nil {
 			shops = append(shops, p)
 		}

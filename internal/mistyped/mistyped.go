@@ -16,15 +16,20 @@ import (
 )
 
 const (
-	hasComment  = "has a comment, which must go on its own line"
-	hasVariable = "has a variable that was not expanded"
+	hasComment     = "has a comment, which must go on its own line"
+	hasVariable    = "has a variable that was not expanded"
+	hasCurlyQuotes = "has curly quotes, which are not removed"
+	isPlaceholder  = "is a placeholder"
 )
 
 var (
 	// comment matches a comment left in a value by an environment file. It doesn't match "worker #3",
 	// or a random secret that contains a #.
-	comment     = regexp.MustCompile(`\s#(\D|$)|^#(.*\s|$)|\s(;|//)\s`)
-	placeholder = regexp.MustCompile(`^<\w+([ _-]\S+)+>$`)
+	comment = regexp.MustCompile(`\s#(\D|$)|^#(.*\s|$)|\s(;|//)\s`)
+	// placeholder matches <your value>, and what a template prints for a missing value.
+	placeholder = regexp.MustCompile(`^<(nil|\w+([ _-]\S+)+)>$`)
+	// curlyQuotes matches the quotes of a word processor or a chat, which no launcher removes.
+	curlyQuotes = regexp.MustCompile(`^[“”„‘’‚«»]|[“”‘’«»]$`)
 
 	// unexpanded matches a shell, Kubernetes or Windows variable.
 	unexpanded = regexp.MustCompile(`\$[({A-Za-z_]|%[A-Za-z_]\w+%`)
@@ -38,6 +43,10 @@ var (
 	// secretPath matches a secret that looks like a file path. It requires lowercase directory names
 	// or a telltale prefix, because base64 contains slashes too.
 	secretPath = regexp.MustCompile(`^(/[a-z]{3,}/|[.~]/|\.\./|file:|[A-Z]:\\)[\w./\\ -]+$|^/?[a-z0-9_.-]+(/[a-z0-9_.-]+)+$`)
+	// reference matches the address of a secret in a store, which a platform should have resolved.
+	reference = regexp.MustCompile(`^([a-z][a-z0-9+-]+://|vault:|arn:aws|<path:|@Microsoft\.\w+\(|projects/[^/]+/secrets/)`)
+	// sample matches the secret in an example file.
+	sample = regexp.MustCompile(`(?i)(^|[^a-z])((change|replace)[ _-]?(me|this|with)|your[ _-](\w+[ _-])?(secret|password))`)
 )
 
 // Value describes what looks mistyped in a setting that isn't a secret.
@@ -48,24 +57,51 @@ func Value(value string) string {
 	case unexpanded.MatchString(value), unrendered.MatchString(value):
 		return hasVariable
 	case placeholder.MatchString(value):
-		return "is a placeholder"
+		return isPlaceholder
+	case curlyQuotes.MatchString(value):
+		return hasCurlyQuotes
 	}
 	return ""
 }
 
 // Secret is like Value, but for secrets, which may legitimately contain any character.
 func Secret(secret string) string {
-	switch {
+	switch public := Public(secret); {
+	case public != "":
+		return public
 	case comment.MatchString(secret):
 		return hasComment
-	case unexpandedSecret.MatchString(secret):
-		return hasVariable
-	case placeholder.MatchString(secret):
-		return "is a placeholder"
-	case secretPath.MatchString(secret):
-		return "looks like a path, but only DISTLOCK_SECRET_FILE reads a file"
+	case curlyQuotes.MatchString(secret):
+		return hasCurlyQuotes
 	}
 	return ""
+}
+
+// Public detects text that only stands for a secret, so that outsiders can know it. It disregards a
+// comment, and quotes or whitespace at either end.
+func Public(secret string) string {
+	text := strings.TrimFunc(WithoutComment(secret), func(r rune) bool {
+		return unicode.IsSpace(r) || unicode.Is(unicode.Quotation_Mark, r) || r == '\ufeff'
+	})
+	switch {
+	case unexpandedSecret.MatchString(text):
+		return hasVariable
+	case secretPath.MatchString(text):
+		return "looks like a path, but only DISTLOCK_SECRET_FILE reads a file"
+	case reference.MatchString(text):
+		return "is a reference to a secret store that was not resolved"
+	case placeholder.MatchString(text), sample.MatchString(text):
+		return isPlaceholder
+	}
+	return ""
+}
+
+// WithoutComment returns the part of value that precedes a comment.
+func WithoutComment(value string) string {
+	if at := comment.FindStringIndex(value); at != nil {
+		return value[:at[0]]
+	}
+	return value
 }
 
 // SecretList detects brackets around a list of secrets, as one would write in Go, JSON or YAML.

@@ -49,12 +49,7 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 	if host != "" || network.IsValid() { // leave ":port" alone, to listen on every IP version
 		s.Bind = netip.AddrPortFrom(ip, uint16(port)).String()
 	}
-	authenticates := s.Secret != "" || len(s.Secrets) > 0 || s.TLS != nil
-	if !discovery.Loopback(ip) && !authenticates && !s.Insecure {
-		errs.Invalid("Config.Bind", given, "other machines can reach it and connections are not authenticated; "+
-			"set Secret or TLS, or set Insecure if you trust everything on the network with every lock; "+
-			"for a single-process test, set Bind to 127.0.0.1:0 and Expect to 1, but replicas would then each grant the same locks")
-	}
+	s.protectPort(errs, ip)
 	if s.Advertise != "" && (discovery.Loopback(ip) || !s.isLoopbackHere(ctx, m)) {
 		return
 	}

@@ -15,10 +15,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Check validates each field of c and adds any errors to errs. It doesn't use the network. field
-// maps a Config field to the name that the user knows it by.
+// Check validates each field of c, which was read from the environment, and adds any errors to
+// errs. It doesn't use the network. field maps a Config field to the name of its variable.
 func Check(errs *input.Errors, c Config, field func(string) string) {
-	s := &Settings{Config: c.withDefaults()}
+	s := &Settings{Config: c.withDefaults(), isTyped: true}
 	s.check(errs, field)
 	c.checkPeers(errs, field)
 }
@@ -49,6 +49,21 @@ func (s *Settings) check(errs *input.Errors, field func(string) string) {
 	s.checkNumbers(errs, field)
 	s.checkDataDir(errs, field("DataDir"))
 	s.checkSecrets(errs, field)
+}
+
+// KeepDefaultGroup is the advice for a process whose Group is missing. Its cluster may be running
+// under the default, and a process with any other name would start a second one.
+const KeepDefaultGroup = `if the cluster already runs without a Group, set it to "` + defaultGroup + `" (DISTLOCK_GROUP=` + defaultGroup + `); ` + ChangeGroup
+
+// ChangeGroup is the advice that belongs in every error about the Group.
+const ChangeGroup = "to give a running cluster another Group, stop all processes first, because two groups grant the same locks"
+
+// checkGroupIsGiven rejects a witness without a Group. The Group selects the record, so a process
+// that has lost the setting would start a second cluster in the default group's record.
+func (c Config) checkGroupIsGiven(errs *input.Errors) {
+	if c.Witness != nil && c.Group == "" {
+		errs.Invalid("Config.Group", `""`, "a Witness requires it; use the same name as the other processes; "+KeepDefaultGroup)
+	}
 }
 
 func (c Config) checkPeers(errs *input.Errors, field func(string) string) {

@@ -58,7 +58,7 @@ func TestConfigDefaults(t *testing.T) {
 		t.Errorf("defaults: %+v", s.Config)
 	}
 	discover := func(context.Context) ([]string, error) { return nil, nil }
-	for _, c := range []Config{{Peers: []string{"office.internal:7950"}}, {Discover: discover}} {
+	for _, c := range []Config{{Peers: []string{"office.internal:7950"}, Insecure: true}, {Discover: discover, Insecure: true}} {
 		if s, err := c.resolve(t.Context(), office); err != nil || s.Expect != 3 {
 			t.Errorf("with others to find: %+v, %v; want Expect 3", s, err)
 		}
@@ -66,7 +66,7 @@ func TestConfigDefaults(t *testing.T) {
 }
 
 func TestDefaultsWithAWitness(t *testing.T) {
-	s, err := Config{Witness: anyWitness{}, Peers: []string{"127.0.0.1:7951"}}.resolve(t.Context(), office)
+	s, err := Config{Group: "shop", Insecure: true, Witness: anyWitness{}, Peers: []string{"127.0.0.1:7951"}}.resolve(t.Context(), office)
 	if err != nil {
 		t.Fatal(err)
 	}

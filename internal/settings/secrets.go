@@ -2,7 +2,11 @@ package settings
 
 import (
 	"cmp"
+	"crypto/rand"
 	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -16,23 +20,34 @@ import (
 // the middle of a secret.
 const QuoteEachSecret = `in DISTLOCK_SECRETS, quote each secret and follow it with a comma: "new","old,one",`
 
+// Advice in the errors about a secret.
+const (
+	generateSecret = "generate one with: openssl rand -base64 32"
+	rotateSecret   = "if a running cluster uses this value, rotate it: keep it, and add a new secret to Secrets (DISTLOCK_SECRETS)"
+)
+
 // checkSecrets validates Secret and Secrets, without ever including a secret in an error. A secret
-// that looks mistyped is left unchanged, because the other processes may be using exactly the same
-// value.
+// that looks mistyped is never corrected, because the other processes may be using exactly the same
+// value. For the same reason it is accepted beside a sound one, so that a rotation can replace it.
 func (s *Settings) checkSecrets(errs *input.Errors, field func(string) string) {
+	isRotating := isSound(s.Secret) || slices.ContainsFunc(s.Secrets, isSound)
 	if s.Secret != "" {
-		s.checkSecret(errs, field("Secret"), s.Secret)
+		s.checkSecret(errs, field("Secret"), s.Secret, isRotating)
 	}
 	for i, secret := range s.Secrets {
 		entry := fmt.Sprintf("%s[%d]", field("Secrets"), i)
-		s.checkSecret(errs, entry, secret)
+		s.checkSecret(errs, entry, secret, isRotating)
 		if parts := discovery.SplitList(secret); len(parts) > 1 && len(parts[0]) >= MinSecret {
 			s.warnOfSecret(entry, "looks like a list, but is treated as one secret; use a separate entry for each")
 		}
 	}
-	if mistake := mistyped.SecretList(strings.Join(s.Secrets, ",")); mistake != "" {
+	switch mistake := mistyped.SecretList(strings.Join(s.Secrets, ",")); {
+	case mistake != "" && s.isTyped:
+		errs.Invalid(field("Secrets"), "in brackets", "it %s; if a running cluster uses this value, rotate it: "+
+			"add a comma and a new secret after the closing bracket", mistake)
+	case mistake != "":
 		s.warnOfSecret(field("Secrets"), mistake)
-	} else if s.SecretsMayBeSplit && len(s.Secrets) > 1 {
+	case s.SecretsMayBeSplit && len(s.Secrets) > 1:
 		s.warnOfSecret(field("Secrets"), "may have been split at a comma inside a secret; "+QuoteEachSecret)
 	}
 	if len(s.Secrets) > maxSecrets {
@@ -40,17 +55,27 @@ func (s *Settings) checkSecrets(errs *input.Errors, field func(string) string) {
 	}
 }
 
-func (s *Settings) checkSecret(errs *input.Errors, field, secret string) {
-	const generate = "generate one with: openssl rand -base64 32"
+func isSound(secret string) bool {
+	return utf8.RuneCountInString(secret) >= MinSecret && mistyped.Secret(secret) == ""
+}
+
+// isGuessable reports whether secret is public text, or too short without its comment.
+func isGuessable(secret string) bool {
+	return mistyped.Public(secret) != "" || utf8.RuneCountInString(mistyped.WithoutComment(secret)) < MinSecret
+}
+
+func (s *Settings) checkSecret(errs *input.Errors, field, secret string, isRotating bool) {
 	n := utf8.RuneCountInString(secret)
 	mistake := mistyped.Secret(secret)
 	stray := mistyped.StrayCharacter(secret)
 	length := fmt.Sprintf("of %d characters", n)
 	switch {
 	case n < MinSecret && mistake != "":
-		errs.Invalid(field, length, "it %s; a secret must be at least %d random characters; "+generate, mistake, MinSecret)
+		errs.Invalid(field, length, "it %s; a secret must be at least %d random characters; "+generateSecret, mistake, MinSecret)
 	case n < MinSecret:
-		errs.Invalid(field, length, "must be at least %d random characters; "+generate, MinSecret)
+		errs.Invalid(field, length, "must be at least %d random characters; "+generateSecret, MinSecret)
+	case mistake != "" && !isRotating && (s.isTyped || isGuessable(secret)):
+		errs.Invalid(field, length, "it %s; a secret must be only random characters; "+generateSecret+"; "+rotateSecret, mistake)
 	case mistake != "":
 		s.warnOfSecret(field, mistake+"; it is used verbatim and may be easy to guess")
 	case stray != "":
@@ -65,6 +90,26 @@ func (s *Settings) warnOfSecret(field, mistake string) {
 	s.warnings = append(s.warnings, text)
 	s.SecretWarning = cmp.Or(s.SecretWarning, text)
 	s.Setup.Mistakes = append(s.Setup.Mistakes, field+" looks wrong; the log says why")
+}
+
+// protectPort ensures that a listener on ip admits only members, unless the user has set Insecure.
+// Loopback is no protection, because every user of the machine can reach it. A process that runs
+// alone there has no members to admit, so it invents a secret.
+func (s *Settings) protectPort(errs *input.Errors, ip netip.Addr) {
+	given := strconv.Quote(s.givenBind)
+	switch {
+	case s.Secret != "", len(s.Secrets) > 0, s.TLS != nil, s.Insecure:
+	case !discovery.Loopback(ip):
+		errs.Invalid("Config.Bind", given, "other machines can reach it and connections are not authenticated; "+
+			"set Secret or TLS, or set Insecure if you trust everything on the network with every lock; "+
+			"for a single-process test, set Bind to 127.0.0.1:0 and Expect to 1, but replicas would then each grant the same locks")
+	case s.seeksOthers(), s.Expect > 1:
+		errs.Invalid("Config.Bind", given, "every user of this machine can reach it and connections are not authenticated; "+
+			"set Secret (DISTLOCK_SECRET) in every process of the cluster, or Insecure (DISTLOCK_INSECURE=true) if you trust those users with every lock; "+
+			"a running cluster can get Insecure in a rolling update, but a Secret only with all processes stopped")
+	default:
+		s.Secret = rand.Text() + rand.Text() // one is shorter than MinSecret
+	}
 }
 
 // resolveSecrets builds the credentials from Secret, Secrets and TLS. It does nothing if errs

@@ -25,7 +25,7 @@ import (
 // address that was validated. Name and Advertise are only complete after SetPort.
 type Settings struct {
 	Config
-	Credentials   *tls.Credentials // nil if there is neither a secret nor TLS
+	Credentials   *tls.Credentials // nil only with Insecure
 	Setup         backend.OwnSetup // facts about this configuration that the dashboard shows
 	SecretWarning string           // the first warning about a mistyped secret, or ""
 
@@ -37,6 +37,7 @@ type Settings struct {
 	ip       netip.Addr // IP to advertise by default; AwaitAddress replaces a wildcard
 	ipOfName netip.Addr // what a host name in Advertise resolved to; only set if ip is not
 	warnings []string   // warnings about values that work but look mistyped
+	isTyped  bool       // the values come from the environment, so a recognized mistake is an error
 
 	givenBind, givenAdvertise string // before their hosts were replaced by IP addresses
 }
@@ -53,6 +54,7 @@ func Resolve(ctx context.Context, c Config, m discovery.Machine) (*Settings, inp
 	field := func(name string) string { return "Config." + name }
 	s.check(&errs, field)
 	c.checkPeers(&errs, field) // use the original list, so errors cite the right positions
+	c.checkGroupIsGiven(&errs)
 	s.resolveName(&errs)
 	s.givenBind, s.givenAdvertise = s.Bind, s.Advertise
 	s.resolveBind(ctx, &errs, m)

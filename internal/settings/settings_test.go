@@ -22,7 +22,7 @@ func TestPeersAsPeopleTypeThem(t *testing.T) {
 		{"a:1", " b:2"}, {"a:1", "b:2", ""}, {"a:1", "b:2\r\n"}, {"a:1,b:2"}, {"a:1 b:2"}, {"a:1\nb:2\n"}, {`"a:1, b:2"`}, {`"a:1","b:2"`},
 	} {
 		given := slices.Clone(peers)
-		s, err := Config{Peers: peers, Bind: " 127.0.0.1:1\n", Advertise: "c:3\n"}.resolve(t.Context(), office)
+		s, err := Config{Peers: peers, Bind: " 127.0.0.1:1\n", Advertise: "c:3\n", Insecure: true}.resolve(t.Context(), office)
 		if err != nil {
 			t.Errorf("%q: got error %v, want nil", peers, err)
 		} else if !slices.Equal(s.Peers, []string{"a:1", "b:2"}) || s.Expect != 3 || s.Bind != "127.0.0.1:1" || s.Advertise != "c:3" || !slices.Equal(peers, given) {
@@ -39,6 +39,7 @@ func TestOnlyEmptyPeers(t *testing.T) {
 	_, err := Config{Peers: unset}.resolve(t.Context(), office)
 	fixture.WantError(t, "alone", err, base.ErrInvalid, "Config.Peers", "empty", "Expect")
 	for _, c := range []Config{{Peers: unset, Expect: 1}, {Peers: unset, Witness: anyWitness{}}, {Peers: unset, Discover: nobodyYet}} {
+		c.Group, c.Insecure = "shop", true
 		if s, err := c.resolve(t.Context(), office); err != nil || len(s.Peers) > 0 {
 			t.Errorf("%v: got error %v, want nil and no peers", c, err)
 		}
@@ -61,9 +62,9 @@ func TestRunningAloneMustBeExplicit(t *testing.T) {
 		"Expect 1":                         {Config{Expect: 1}, true},
 		"a Bind and Expect 1":              {Config{Bind: ":7950", Insecure: true, Expect: 1}, true},
 		"a loopback address":               {Config{Bind: ` "127.0.0.1:0"`}, true},
-		"localhost and Expect 3":           {Config{Bind: "localhost:0", Expect: 3}, true},
-		"Discover":                         {Config{Discover: nobodyYet}, true},
-		"a witness":                        {Config{Witness: anyWitness{}}, true},
+		"localhost and Expect 3":           {Config{Bind: "localhost:0", Expect: 3, Insecure: true}, true},
+		"Discover":                         {Config{Discover: nobodyYet, Insecure: true}, true},
+		"a witness":                        {Config{Witness: anyWitness{}, Group: "shop", Insecure: true}, true},
 	} {
 		_, err := c.cfg.resolve(t.Context(), office)
 		if !c.isValid {
@@ -194,5 +195,78 @@ func TestOrdinaryValuesCauseNoWarning(t *testing.T) {
 		if _, log := warnings(t, c); log != "" {
 			t.Errorf("%q %q %q: got warnings %q, want none", c.Name, c.Secret, c.Secrets, log)
 		}
+	}
+}
+
+func TestWitnessRequiresAGroup(t *testing.T) {
+	_, err := Config{Witness: anyWitness{}, Insecure: true}.resolve(t.Context(), office)
+	fixture.WantError(t, "no Group", err, base.ErrInvalid, "Config.Group", "DISTLOCK_GROUP=distlock", "stop all processes")
+	for _, group := range []string{"distlock", "shop # production", "“shop”", "change-me"} {
+		if s, err := (Config{Witness: anyWitness{}, Insecure: true, Group: group}).resolve(t.Context(), office); err != nil || s.Group != group {
+			t.Errorf("%q: got Group %q, %v, want it unchanged", group, s.Group, err)
+		}
+	}
+}
+
+func TestLoopbackAdmitsNobodyByDefault(t *testing.T) {
+	var keys []string
+	for _, c := range []Config{{Expect: 1}, {Expect: 1}, {Bind: "127.0.0.1:0"}, {Bind: "[::1]:0", Peers: []string{""}, Expect: 1}} {
+		s, err := c.resolve(t.Context(), office)
+		if err != nil || s.Credentials == nil {
+			t.Fatalf("%v: got error %v, want nil and a secret", c, err)
+		}
+		key := string(s.Credentials.GossipKeys()[0])
+		if slices.Contains(keys, key) {
+			t.Errorf("%v: two processes have the same secret", c)
+		}
+		keys = append(keys, key)
+	}
+	for _, c := range []Config{
+		{Peers: []string{"127.0.0.1:7951"}}, {Discover: nobodyYet, Expect: 1}, {Witness: anyWitness{}, Group: "shop", Expect: 1}, {Bind: "127.0.0.1:0", Expect: 3},
+	} {
+		_, err := c.resolve(t.Context(), office)
+		fixture.WantError(t, fmt.Sprint(c), err, base.ErrInvalid, "DISTLOCK_SECRET", "DISTLOCK_INSECURE", "rolling update")
+		c.Insecure = true
+		if s, err := c.resolve(t.Context(), office); err != nil || s.Credentials != nil {
+			t.Errorf("%v: got error %v, want nil and no secret", c, err)
+		}
+	}
+	if s, _ := warnings(t, Config{Insecure: true}); s.Credentials != nil {
+		t.Error("a lone process with Insecure has a secret, so no client can join it")
+	}
+}
+
+// Programs often assign a variable to Config.Secret themselves.
+func TestPublicTextIsNoSecret(t *testing.T) {
+	for secret, cause := range map[string]string{
+		"@Microsoft.KeyVault(SecretUri=https://shop.vault.example/secrets/locks)": "reference",
+		"op://production/shop/distlock/password\n":                                "reference",
+		"arn:aws:ssm:eu-west-1:123456789012:parameter/shop/secret":                "reference",
+		"vault:secret/data/production/shop#distlock":                              "reference",
+		"ref+awssecrets://production/shop/distlock":                               "reference",
+		"projects/123456789012/secrets/Shop/versions/latest":                      "reference",
+		"change-me-to-32-or-more-random-characters":                               "placeholder",
+		"CHANGEME_CHANGEME_CHANGEME_CHANGEME":                                     "placeholder",
+		"replace with the output of openssl rand":                                 "placeholder",
+		"your-secret-here-at-least-32-characters":                                 "placeholder",
+		"${SHOP_LOCK_CLUSTER_SECRET_PRODUCTION} # from the vault":                 "variable",
+		"todo # fill in the output of openssl rand":                               "comment",
+	} {
+		for _, c := range []Config{{Secret: secret}, {Secrets: []string{secret, secret}}} {
+			c.Expect = 1
+			_, err := c.resolve(t.Context(), office)
+			fixture.WantError(t, secret, err, base.ErrInvalid, "Config.Secret", cause, "rotat")
+		}
+		for _, c := range []Config{{Secrets: []string{secret, fixture.Secret}}, {Secret: fixture.Secret, Secrets: []string{secret}}} {
+			if _, log := warnings(t, c); !strings.Contains(log, cause) {
+				t.Errorf("%q in a rotation: the log lacks %q: %s", secret, cause, log)
+			}
+		}
+	}
+	if _, log := warnings(t, Config{Secret: fixture.Secret + " # ask ops"}); !strings.Contains(log, "comment") {
+		t.Errorf("a random secret with a comment: got the log %q, want a warning", log)
+	}
+	if _, log := warnings(t, Config{Group: "change-me", Name: "vault:7950", Zone: "arn:zone"}); log != "" {
+		t.Errorf("the same patterns in other settings: got warnings %q, want none", log)
 	}
 }

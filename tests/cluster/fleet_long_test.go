@@ -38,7 +38,7 @@ func TestLongFleetOnOneMachine(t *testing.T) {
 	env := testhook.Machine()
 	env.Network = meteredNetwork{env.Network, &f.sent}
 	for i := range n {
-		c := distlock.Config{Name: fmt.Sprintf("m%03d", i), Bind: ports[i], Peers: ports[:founders], JoinTimeout: 2 * time.Minute}
+		c := distlock.Config{Name: fmt.Sprintf("m%03d", i), Bind: ports[i], Peers: ports[:founders], Insecure: true, JoinTimeout: 2 * time.Minute}
 		if os.Getenv("DISTLOCK_PEERS") == "all" {
 			c.Peers = ports
 		}

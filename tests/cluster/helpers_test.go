@@ -45,7 +45,7 @@ func newMembersIn(t testing.TB, n int, env func(i int) testhook.Environment, opt
 	ms := &members{t: t, all: make([]*distlock.Cluster, n)}
 	for i := range n {
 		c := distlock.Config{
-			Name: fmt.Sprintf("m%d", i), Bind: ports[i], Peers: ports, Expect: min(n, 3),
+			Name: fmt.Sprintf("m%d", i), Bind: ports[i], Peers: ports, Expect: min(n, 3), Insecure: true,
 			Logger: testLogger(t).With("m", i), OpenDashboard: true,
 		}
 		for _, o := range opts {

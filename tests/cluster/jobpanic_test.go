@@ -28,7 +28,7 @@ const (
 func joinAsFaulty(bind, peer string) (*distlock.Cluster, error) {
 	env := testhook.Machine()
 	env.Proof = wire.Proof{Boot: "boot", NetNS: "net:[1]"}
-	cfg := distlock.Config{Name: "faulty", Bind: bind, Peers: []string{peer}, NoVote: true}
+	cfg := distlock.Config{Name: "faulty", Bind: bind, Peers: []string{peer}, NoVote: true, Insecure: true}
 	return testhook.Join(context.Background(), patient(cfg), env)
 }
 

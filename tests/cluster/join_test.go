@@ -137,7 +137,7 @@ func TestFailedJoin(t *testing.T) {
 		{
 			name: "a name that is taken",
 			setup: func(t *testing.T, cfg *distlock.Config, _ *testhook.Environment) {
-				other, err := tryJoin(t, distlock.Config{Name: cfg.Name, Bind: freePorts(t, 1)[0], SessionTTL: 2 * fixture.MinSessionTTL})
+				other, err := tryJoin(t, distlock.Config{Name: cfg.Name, Bind: freePorts(t, 1)[0], Insecure: true, SessionTTL: 2 * fixture.MinSessionTTL})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -305,7 +305,7 @@ func TestFailedJoin(t *testing.T) {
 		test := func(t *testing.T) {
 			ports := freePorts(t, 2)
 			top := t.TempDir()
-			cfg := distlock.Config{Name: "m", Bind: ports[0], DataDir: filepath.Join(top, "new", "data"), Logger: testLogger(t)}
+			cfg := distlock.Config{Name: "m", Bind: ports[0], Insecure: true, DataDir: filepath.Join(top, "new", "data"), Logger: testLogger(t)}
 			env := testhook.Machine()
 			cfg.Expect = 1
 			c.setup(t, &cfg, &env)
@@ -455,7 +455,7 @@ func TestExpectNeverMet(t *testing.T) { virtual(t, testExpectNeverMet) }
 func testExpectNeverMet(t *testing.T) {
 	ports := freePorts(t, 3)
 	config := func(i int, timeout time.Duration) distlock.Config {
-		return distlock.Config{Name: fmt.Sprintf("m%d", i), Bind: ports[i], Peers: ports[:3], Expect: 3, JoinTimeout: timeout}
+		return distlock.Config{Name: fmt.Sprintf("m%d", i), Bind: ports[i], Peers: ports[:3], Expect: 3, Insecure: true, JoinTimeout: timeout}
 	}
 	leavesNothing(t, func(scope *leakScope) {
 		var joins sync.WaitGroup
@@ -510,7 +510,8 @@ func testPeersFile(t *testing.T) {
 	t.Cleanup(ms.closeAll)
 	for i, addr := range freePorts(t, 3) {
 		ms.configs = append(ms.configs, distlock.Config{
-			Name: fmt.Sprintf("m%d", i), Bind: addr, Logger: testLogger(t).With("m", i),
+			Insecure: true,
+			Name:     fmt.Sprintf("m%d", i), Bind: addr, Logger: testLogger(t).With("m", i),
 			Discover: func(ctx context.Context) ([]string, error) {
 				peers, err := read(ctx)
 				if i == 1 && err == nil && len(peers) == 0 {

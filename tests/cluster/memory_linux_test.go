@@ -73,7 +73,7 @@ func measuredLeader() error {
 	if err != nil {
 		return err
 	}
-	c, err := distlock.Join(distlock.Config{Bind: os.Getenv("DISTLOCK_BIND"), Expect: 1, Voters: 1})
+	c, err := distlock.Join(distlock.Config{Bind: os.Getenv("DISTLOCK_BIND"), Expect: 1, Voters: 1, Insecure: true})
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func measureDetached(b *testing.B, n int64) {
 	input, err := leader.StdinPipe()
 	check(err)
 	check(leader.Start())
-	client, err := distlock.Join(distlock.Config{Bind: ports[1], Peers: ports[:1], Expect: 1, Voters: 1, NoVote: true})
+	client, err := distlock.Join(distlock.Config{Bind: ports[1], Peers: ports[:1], Expect: 1, Voters: 1, NoVote: true, Insecure: true})
 	check(err)
 	defer client.Close()
 	before, _, err := ownMemory()

@@ -69,7 +69,7 @@ func quietChild() error {
 	}
 	short, stop := context.WithTimeout(ctx, 200*time.Millisecond)
 	defer stop()
-	if _, err := distlock.JoinContext(short, distlock.Config{Bind: "127.0.0.1:0", Expect: 2, Peers: freePorts(&t, 1)}); !errors.Is(err, distlock.ErrNoQuorum) {
+	if _, err := distlock.JoinContext(short, distlock.Config{Bind: "127.0.0.1:0", Expect: 2, Peers: freePorts(&t, 1), Insecure: true}); !errors.Is(err, distlock.ErrNoQuorum) {
 		return err
 	}
 	if err := garbage(ctx, ms.configs[(leader+1)%3].Bind); err != nil {

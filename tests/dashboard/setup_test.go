@@ -24,6 +24,7 @@ func TestMistypedSettingsAreFindings(t *testing.T) {
 			cfg.Zone = []string{"a", "${ZONE}", "${ZONE}", "d # far"}[i]
 			cfg.NoVote = i == 3
 			cfg.Secret = "# fill in the output of: openssl rand -base64 32"
+			cfg.Secrets = []string{fixture.Secret} // outside a rotation, Start refuses that secret
 		})
 		time.Sleep(time.Second)
 		const ofVoters = `On m1 and m2, Config\.Zone "\$\{ZONE\}" has a variable`
@@ -52,7 +53,9 @@ func TestProcessThatRunsAloneSaysSo(t *testing.T) {
 				var log fixture.Log
 				env := testhook.Machine()
 				env.Network, env.Clock = simnet.New(1).Host("127.0.0.1"), simhost.NewClock()
-				cfg := distlock.Config{Bind: "127.0.0.1:7950", Expect: c.expect, Witness: c.witness, Logger: log.Logger(), OpenDashboard: true}
+				cfg := distlock.Config{
+					Group: "distlock", Bind: "127.0.0.1:7950", Insecure: true, Expect: c.expect, Witness: c.witness, Logger: log.Logger(), OpenDashboard: true,
+				}
 				m, err := testhook.Join(t.Context(), cfg, env)
 				if err != nil {
 					t.Fatal(err)

@@ -26,11 +26,11 @@ func TestLongFirstProgramIsSafeToDeploy(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	shop := exec.CommandContext(ctx, exe, web)
-	shop.Env = []string{"DISTLOCK_BIND=" + peers[0], "DISTLOCK_PEERS=" + strings.Join(peers, ","), "DISTLOCK_EXPECT=2"}
+	shop.Env = []string{"DISTLOCK_BIND=" + peers[0], "DISTLOCK_PEERS=" + strings.Join(peers, ","), "DISTLOCK_EXPECT=2", "DISTLOCK_INSECURE=true"}
 	shop.Stderr = t.Output()
 	must(t, shop.Start())
 	t.Cleanup(func() { shop.Wait() }) // after a failure, the end of ctx has killed it
-	other, err := distlock.JoinContext(ctx, distlock.Config{Bind: peers[1], Peers: peers, Expect: 2})
+	other, err := distlock.JoinContext(ctx, distlock.Config{Bind: peers[1], Peers: peers, Expect: 2, Insecure: true})
 	must(t, err)
 	defer other.Close()
 	await(ctx, t, "the program listens", func() bool { return listens(web) })

@@ -177,7 +177,7 @@ func (p *process) join(ctx context.Context, cfg config) error {
 	}
 	settings := distlock.Config{
 		Name: cfg.Name, Bind: cfg.Bind, Peers: cfg.Peers, Expect: cfg.Expect, DataDir: cfg.Dir, SessionTTL: cfg.TTL, JoinTimeout: waitTimeout,
-		NoVote: cfg.NoVote, Secret: cfg.Secret, TLS: own, OpenDashboard: true,
+		Group: "distlock", Insecure: true, NoVote: cfg.NoVote, Secret: cfg.Secret, TLS: own, OpenDashboard: true,
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})),
 	}
 	if cfg.Witness != "" {

@@ -42,8 +42,10 @@ import (
 // Unless you set Zone, voters are spread first by the topology.kubernetes.io/zone pod label, which
 // the Platform reads. Kubernetes 1.35 and later set this label automatically.
 //
-// Set Group before calling Configure. To opt out of a field, clear it afterwards. Platform depends
-// on the Lease, so clear it if your Witness uses a different store.
+// Set Group before calling Configure. Join and Start reject a Witness without one.
+//
+// To opt out of a field, clear it afterwards. Platform depends on the Lease, so clear it if your
+// Witness uses a different store.
 //
 // Outside Kubernetes, Configure is a no-op, so the same program runs on a laptop. If it fails in a
 // pod, it returns an error and leaves cfg unchanged, since a silent fallback would make each pod

@@ -47,6 +47,7 @@ func join(ctx context.Context, s start, w distlock.Witness) (locks, error) {
 		Name:       s.Name,
 		Bind:       s.Bind,
 		Peers:      s.Peers,
+		Secret:     s.Secret,
 		Expect:     s.Expect,
 		DataDir:    s.Dir,
 		SessionTTL: sessionTTL,

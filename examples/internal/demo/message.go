@@ -63,6 +63,7 @@ type start struct {
 	Name   string   `json:"name"`
 	Bind   string   `json:"bind"`
 	Peers  []string `json:"peers"`
+	Secret string   `json:"secret"`
 	Expect int      `json:"expect"`
 	Dir    string   `json:"dir"`    // DataDir; "" keeps the log in memory
 	Folder string   `json:"folder"` // the shops remove it if the parent dies; "" keeps it

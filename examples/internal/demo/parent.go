@@ -2,6 +2,7 @@ package demo
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -54,6 +55,7 @@ type instance struct {
 // show is the parent process. It keeps the stock, starts, kills and pauses the shops, and prints
 // the progress.
 type show struct {
+	secret string // keeps the machine's other users out of the cluster
 	opts   options
 	screen *screen
 	folder string
@@ -84,7 +86,7 @@ type staleWrite struct {
 }
 
 func newShow(opts options, s *screen, folder string, launch func(folder, name string) (process, error)) *show {
-	return &show{opts: opts, screen: s, folder: folder, launch: launch, changed: make(chan struct{})}
+	return &show{opts: opts, screen: s, folder: folder, secret: rand.Text() + rand.Text(), launch: launch, changed: make(chan struct{})}
 }
 
 // open picks the addresses and starts a process for each shop.
@@ -150,7 +152,7 @@ func (s *show) start(m *member) error {
 	s.mu.Unlock()
 	s.listeners.Go(func() { s.listen(m, l) })
 
-	order := &start{Name: m.name, Bind: m.addr, Seed: s.opts.seed + m.number, Witness: m.witness}
+	order := &start{Name: m.name, Bind: m.addr, Secret: s.secret, Seed: s.opts.seed + m.number, Witness: m.witness}
 	if !m.witness {
 		order.Peers = s.peers(m)
 		order.Expect = s.opts.n

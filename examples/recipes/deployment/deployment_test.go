@@ -16,7 +16,7 @@ func TestLockOutlivesTheCommand(t *testing.T) {
 	cluster := recipetest.Join(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	handle, err := Lock(ctx, distlock.Config{Bind: "127.0.0.1:0", Peers: []string{cluster.Status().Addr}})
+	handle, err := Lock(ctx, distlock.Config{Bind: "127.0.0.1:0", Peers: []string{cluster.Status().Addr}, Insecure: true})
 	recipetest.Must(t, err)
 	short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer cancel()

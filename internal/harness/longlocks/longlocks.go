@@ -3,6 +3,7 @@
 package longlocks
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -57,6 +58,7 @@ func (s *Service) start() {
 	for i := range processes {
 		cfg := s.config()
 		cfg.Name, cfg.Bind, cfg.Witness = "p"+strconv.Itoa(i), "127.0.0.1:0", counted{cfg.Witness, s}
+		cfg.Group, cfg.Insecure = cmp.Or(cfg.Group, fixture.DefaultGroup), true
 		cfg.Logger = slog.New(slog.NewTextHandler(&s.Log, &slog.HandlerOptions{Level: slog.LevelWarn})).With("process", cfg.Name)
 		member, err := distlock.Start(cfg)
 		s.must(err)

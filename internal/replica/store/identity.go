@@ -259,3 +259,14 @@ func decodeIdentity(p []byte) (Identity, error) {
 	}
 	return id, nil
 }
+
+// MayBeInUse reports whether dir has an identity or a log. A directory that can't be examined may
+// have them, as when it belongs to another user.
+func MayBeInUse(dir string) bool {
+	for _, name := range []string{identityFile, logFile} {
+		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil || errors.Is(err, fs.ErrPermission) {
+			return true
+		}
+	}
+	return false
+}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
@@ -160,7 +161,7 @@ func (s *Swarm) configuration(r *world.Replica) func(*distlock.Config) {
 		peers = wrongPeers
 	}
 	return func(cfg *distlock.Config) {
-		cfg.Name, cfg.Group, cfg.Peers, cfg.Discover, cfg.SessionTTL = r.Name, "", peers, discover, settings.TTL
+		cfg.Name, cfg.Group, cfg.Peers, cfg.Discover, cfg.SessionTTL = r.Name, fixture.DefaultGroup, peers, discover, settings.TTL
 		cfg.Secret, cfg.Insecure = world.IfTrue(settings.Secret, strings.Repeat("secret", 8)), !settings.Secret
 		if cfg.DataDir == "" || !settings.Durable {
 			cfg.DataDir = dir

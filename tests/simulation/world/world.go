@@ -64,7 +64,7 @@ func (w *World) NewMember() *Member {
 	i := len(w.Members)
 	m := &Member{World: w, Index: i, IP: simhost.IP(i), Clock: simhost.NewClock()}
 	m.Config = distlock.Config{
-		Name: fmt.Sprintf("m%d", i), Bind: m.IP + ":7950", Insecure: true, SessionTTL: 2 * time.Second,
+		Name: fmt.Sprintf("m%d", i), Group: fixture.DefaultGroup, Bind: m.IP + ":7950", Insecure: true, SessionTTL: 2 * time.Second,
 		Logger: w.Logs.Logger(i), OpenDashboard: true,
 	}
 	m.Hooks.Store, m.Hooks.AcceptsLongLocks = SkipSync, true

@@ -94,7 +94,7 @@ func runService() error {
 	go s.obey()
 	s.name = setup.Name
 	s.cluster, err = testhook.Join(ctx, distlock.Config{
-		Name: setup.Name, Bind: setup.Bind, Peers: setup.Peers, Expect: len(setup.Peers),
+		Name: setup.Name, Bind: setup.Bind, Peers: setup.Peers, Expect: len(setup.Peers), Insecure: true,
 		JoinTimeout: patience, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	}, env)
 	if err != nil {

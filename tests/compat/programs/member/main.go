@@ -37,6 +37,7 @@ func main() {
 
 func run() error {
 	cfg := distlock.Config{
+		Group:       "distlock",
 		JoinTimeout: time.Minute,
 		Logger:      slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	}
