@@ -131,7 +131,7 @@ func (s start) serve(ctx context.Context, f *fault) (err error) {
 // config needs no Peers and no fixed port: the shops find each other through the witness.
 func (s start) config(pool *sql.DB) distlock.Config {
 	c := distlock.Config{
-		Name: s.Name, Group: "shop", Bind: "127.0.0.1:0", Secret: s.Secret, SessionTTL: sessionTTL, JoinTimeout: stepTimeout,
+		Name: s.Name, Group: s.Ledger.Schema, Bind: "127.0.0.1:0", Secret: s.Secret, SessionTTL: sessionTTL, JoinTimeout: stepTimeout,
 		Witness: distlock.SQLWitness{DB: pool, Dialect: s.Ledger.Database},
 		Expect:  1, // don't warn when the first shop briefly runs alone on loopback
 	}

@@ -109,6 +109,7 @@ func (s *Settings) protectPort(errs *input.Errors, ip netip.Addr) {
 			"a running cluster can get Insecure in a rolling update, but a Secret only with all processes stopped")
 	default:
 		s.Secret = rand.Text() + rand.Text() // one is shorter than MinSecret
+		s.IsSecretInvented = true
 	}
 }
 

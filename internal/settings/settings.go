@@ -25,9 +25,10 @@ import (
 // address that was validated. Name and Advertise are only complete after SetPort.
 type Settings struct {
 	Config
-	Credentials   *tls.Credentials // nil only with Insecure
-	Setup         backend.OwnSetup // facts about this configuration that the dashboard shows
-	SecretWarning string           // the first warning about a mistyped secret, or ""
+	Credentials      *tls.Credentials // nil only with Insecure
+	Setup            backend.OwnSetup // facts about this configuration that the dashboard shows
+	SecretWarning    string           // the first warning about a mistyped secret, or ""
+	IsSecretInvented bool             // the process runs alone, and nobody else knows Secret
 
 	// These are true if the user didn't set WitnessTimeout or JoinTimeout, respectively. The library
 	// may then raise that timeout at run time.

@@ -122,7 +122,7 @@ func (v *Facts) whyFewVoters() string {
 func (v *Facts) reformElsewhere() string {
 	text := v.From + " cannot reach any voter, so its dashboard does not offer Reform: use a surviving voter's dashboard. If there is none, "
 	if v.Durable {
-		return text + "list every missing process in a file named reform in the DataDir of " + v.From + ", one per line, or pass their names to Cluster.Reform."
+		return text + "list every missing process in a file named reform in the DataDir of " + v.From + ", one name or address per line, or pass them to Cluster.Reform."
 	}
 	return text + "stop all processes and start them again."
 }
