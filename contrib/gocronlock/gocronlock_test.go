@@ -131,30 +131,6 @@ func TestLockerKeepsTheGapAndMovesTheJobAfterLeave(t *testing.T) {
 	})
 }
 
-func TestElectorRunsJobsOnlyInTheLeader(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		f := newFleet(t)
-		results := make(chan error, len(f.clusters))
-		f.schedule(0, func(c *distlock.Cluster) gocron.SchedulerOption {
-			e := gocronlock.NewElector(c, "scheduler")
-			brief, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-			defer cancel()
-			if e.IsLeader(brief) == nil {
-				t.Error("the Elector is the leader before Run")
-			}
-			go func() { results <- e.Run(t.Context()) }()
-			return gocron.WithDistributedElector(e)
-		})
-		want := []run{{1, 0}, {2, 0}, {3, 1}, {4, 1}, {5, 2}}
-		f.wantRuns(2, want[:2])
-		check(t, f.clusters[0].Leave(t.Context()))
-		check(t, <-results)
-		f.wantRuns(4, want[:4])
-		check(t, f.clusters[2].ForceUnlock(t.Context(), "scheduler"))
-		f.wantRuns(5, want)
-	})
-}
-
 // counter counts the runs of each job.
 type counter struct {
 	mu   sync.Mutex // guards runs
@@ -256,24 +232,6 @@ func TestLockerRunsEachTickOnceAroundAnOutage(t *testing.T) {
 		f.cluster.Heal()
 		time.Sleep(13 * time.Second)
 		c.want(t, map[string]int{"report": 3})
-	})
-}
-
-func TestElectorRunsAJobThatIsDueBeforeTheFirstElection(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		c := &counter{runs: map[string]int{}}
-		for _, cluster := range newFleet(t).clusters {
-			e := gocronlock.NewElector(cluster, "scheduler")
-			s, err := gocron.NewScheduler(gocron.WithDistributedElector(e))
-			check(t, err)
-			t.Cleanup(func() { check(t, s.Shutdown()) })
-			_, err = s.NewJob(gocron.DurationJob(time.Hour), gocron.NewTask(c.run, "warm"), gocron.WithStartAt(gocron.WithStartImmediately()))
-			check(t, err)
-			s.Start()
-			go e.Run(t.Context())
-		}
-		time.Sleep(2 * time.Second)
-		c.want(t, map[string]int{"warm": 1})
 	})
 }
 

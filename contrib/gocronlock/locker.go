@@ -272,3 +272,9 @@ func (r *jobRun) Unlock(ctx context.Context) error {
 	r.run.release(ctx)
 	return r.lock.Unlock(ctx)
 }
+
+// jobID distinguishes a process's jobs. gocron gives each job its own context, so we use that
+// context's Done channel.
+type jobID <-chan struct{}
+
+func jobOf(ctx context.Context) jobID { return ctx.Done() }

@@ -1,15 +1,13 @@
 // Package gocron runs a gocron scheduler in every process, while each tick runs in only one.
 //
 // With gocronlock.NewLocker, a job starts only if it isn't already running and no other process has
-// started it within a minimum gap. See NewLocker for how to choose the gap. To run all jobs in the
-// same process, use gocronlock.NewElector instead; a failover can then skip or repeat a tick.
+// started it within a minimum gap. See NewLocker for how to choose the gap.
 //
 // # Long jobs
 //
 // gocron can't cancel a job whose process loses contact, so the Locker renews a Detached lock while
-// the job runs. See NewLocker for how long that lock lasts. An Elector has no such lock, so its
-// runs can overlap after a failover. The Locker works in any cluster, but its locks only outlast
-// the loss of all processes with a Witness or a DataDir.
+// the job runs. See NewLocker for how long that lock lasts. The Locker works in any cluster, but
+// its locks only outlast the loss of all processes with a Witness or a DataDir.
 package gocron
 
 import (
