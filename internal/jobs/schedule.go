@@ -66,9 +66,37 @@ func nextAfter(next func(time.Time) time.Time, t time.Time) (time.Time, error) {
 	return tick, nil
 }
 
-// latestDue returns the latest tick at or before now, given any tick that has already passed. It
-// uses binary search, so a week of missed one-second ticks takes about 50 calls to next.
+// latestDue returns the latest tick at or before now, given any tick that has already passed.
+//
+// A schedule such as "@every 24h" counts from its argument, so calling it with any time other than
+// a tick would move all later ticks. We therefore go from tick to tick until one shows that the
+// schedule doesn't do that.
 func latestDue(next func(time.Time) time.Time, tick, now time.Time) (time.Time, error) {
+	for range maxWalk {
+		if !tick.Before(now) {
+			return tick, nil
+		}
+		t, err := nextAfter(next, tick)
+		switch {
+		case err != nil:
+			return time.Time{}, err
+		case t.IsZero() || t.After(now):
+			return tick, nil
+		case next(tick.Add(t.Sub(tick) / 2)).Equal(t):
+			return searchDue(next, t, now)
+		}
+		tick = t
+	}
+	return searchDue(next, tick, now)
+}
+
+// maxWalk is how many ticks latestDue visits at most. It covers a tick every minute for as long as
+// a job's record lasts. A faster schedule may move after that many, by less than its interval.
+const maxWalk = int(entryLifetime / time.Minute)
+
+// searchDue is latestDue for a schedule whose ticks are fixed times. It uses binary search, so a
+// week of missed one-second ticks takes about 50 calls to next.
+func searchDue(next func(time.Time) time.Time, tick, now time.Time) (time.Time, error) {
 	for end := now; tick.Before(end); {
 		mid := tick.Add(end.Sub(tick) / 2)
 		t, err := nextAfter(next, mid)

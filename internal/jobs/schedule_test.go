@@ -55,3 +55,27 @@ func TestOnlyAnIntervalCountsFromBeforeTheFirstCall(t *testing.T) {
 		}
 	}
 }
+
+func TestMissedTicksDoNotMoveASchedule(t *testing.T) {
+	after := func(d time.Duration) func(time.Time) time.Time {
+		return func(t time.Time) time.Time { return t.Add(d) }
+	}
+	const day = 24 * time.Hour
+	for name, c := range map[string]struct {
+		next      func(time.Time) time.Time
+		now, want time.Duration // since the last tick, at midnight on 1 January
+	}{
+		"a daily interval":       {after(day), 100*time.Hour + 20*time.Second, 4 * day},
+		"exactly at a tick":      {after(day), 4 * day, 4 * day},
+		"before the next tick":   {after(day), time.Hour, 0},
+		"a month of minutes":     {after(time.Minute), 30*day + 20*time.Second, 30 * day},
+		"an interval of a month": {func(t time.Time) time.Time { return t.AddDate(0, 1, 0) }, 45 * day, 31 * day},
+		"a century of seconds":   {multiplesOf(time.Second), 36500*day + time.Millisecond, 36500 * day},
+		"no further tick":        {func(time.Time) time.Time { return time.Time{} }, day, 0},
+	} {
+		last := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+		if got, err := latestDue(c.next, last, last.Add(c.now)); err != nil || !got.Equal(last.Add(c.want)) {
+			t.Errorf("%s: latestDue() = %v, %v; want %v", name, got, err, last.Add(c.want))
+		}
+	}
+}
