@@ -9,16 +9,19 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/session"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // An operator can pause, resume or trigger a job from any process, even one that doesn't run the
 // job. The process running it may change or crash at any moment, so a command isn't sent to that
 // process. Instead it is stored in the cluster, as an entry in the job's record (record.go). Each
-// command has three steps:
+// command has four steps:
 //
 //  1. Read the record, to check that the job exists and that the command is valid for it.
 //  2. Add the command's entry, and delete the entries that it supersedes.
 //  3. Notify the job's processes (listener.go), which reread the record and act on it.
+//  4. Wait until the witness has the record, or a takeover would undo the command. This step is
+//     last, so that an operator can still stop a job during a witness outage.
 //
 // Concurrent commands need no mutex. Each entry is a lock, so all readers can order the entries by
 // fencing token and get the same result.
@@ -41,6 +44,15 @@ const (
 	// behind a long run would exceed triggerTTL and be dropped (see record.isTriggerStale).
 	triggerRefresh = triggerTTL / 2
 )
+
+// Keeper is what a command needs in order to outlast its cluster.
+type Keeper interface {
+	// Cluster returns the ID of the cluster that this process belongs to.
+	Cluster() wire.UUID
+	// AwaitSaved blocks until the witness has the jobs' current state, unless the cluster keeps no job
+	// state there. It retries until ctx is done.
+	AwaitSaved(ctx context.Context) error
+}
 
 // ErrUnknown is returned when there is no job with the given key. It matches base.ErrInvalid.
 var ErrUnknown = fmt.Errorf("%w key: no job has it", base.ErrInvalid)
@@ -126,8 +138,8 @@ func writeResume(ctx context.Context, s store, rec record) error {
 }
 
 // execute runs cmd on the job with the given key. It returns once each of the job's processes has
-// either been notified of the command or lost its session, and we have tried to delete the record
-// entries that the command supersedes.
+// either been notified of the command or lost its session, the witness has the command, and we have
+// tried to delete the record entries that the command supersedes.
 func (r *Runner) execute(ctx context.Context, key string, cmd command) error {
 	s := r.store(key, "", 0) // the job's kind and shard count are read from its record later
 	defer s.cleanups.Wait()
@@ -141,7 +153,7 @@ func (r *Runner) execute(ctx context.Context, key string, cmd command) error {
 	return nil
 }
 
-// apply checks that the job exists, writes cmd's entry to its record, and notifies its processes.
+// apply runs the steps of cmd once.
 func (s store) apply(ctx context.Context, cmd command) error {
 	rec, err := s.pollRecord(ctx, cmd.waitsFor)
 	if err != nil {
@@ -153,12 +165,22 @@ func (s store) apply(ctx context.Context, cmd command) error {
 	// Every entry in a record must carry a header that describes the job (kind, shard count and so
 	// on), so copy the header from the latest entry.
 	s.header = rec[len(rec)-1].header
+	cluster := s.Keeper.Cluster()
 	// After a lost session, the entry may be stored, so the job must hear of it too.
 	err = cmd.write(ctx, s, rec)
 	if err != nil && !errors.Is(err, base.ErrSessionLost) {
 		return err
 	}
-	return cmp.Or(err, s.notifyListeners(ctx))
+	if err := cmp.Or(err, s.notifyListeners(ctx)); err != nil {
+		return err
+	}
+	if err := s.Keeper.AwaitSaved(ctx); err != nil {
+		return fmt.Errorf("it has taken effect, but may not outlast the cluster: %w", err)
+	}
+	if s.Keeper.Cluster() != cluster { // the answer came from a cluster that may lack the entry
+		return fmt.Errorf("%w: a new cluster has taken over, and may not know of the command", base.ErrSessionLost)
+	}
+	return nil
 }
 
 // pollRecord rereads the job's record until condition returns true, and returns the last version

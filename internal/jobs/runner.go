@@ -75,6 +75,8 @@ type Runner struct {
 	// HeartbeatWanted is signalled to request an early witness heartbeat. It is nil if there is no
 	// witness.
 	HeartbeatWanted chan struct{}
+	// Keeper makes an operator's commands outlast a takeover.
+	Keeper Keeper
 
 	sharded   sync.Map // keys with a Shards call in progress
 	running   sync.Map // maps each run's Lock to its context.CancelCauseFunc

@@ -32,12 +32,10 @@ type inherited struct {
 }
 
 // takeOver adjusts a job that was saved by the previous cluster. It reports any runs that were due
-// by now as having an unknown outcome, and keeps them from starting in this cluster. For a paused
-// job, it only logs a warning.
+// by now as having an unknown outcome, and keeps them from starting in this cluster. A paused job
+// has none.
 func (s store) takeOver(j *savedJob, now time.Time) {
 	if j.Paused {
-		s.Logger.Warn("job pause restored: it may have been lifted just before the previous cluster failed; if so, resume the job again",
-			"key", s.key)
 		return
 	}
 	s.backOffAfterTakeover(j, now)

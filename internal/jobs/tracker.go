@@ -22,6 +22,7 @@ type Summary struct {
 	HasState bool   // true if at least one job is paused or is a cron job
 	Data     []byte // same format as Save's result; never modified
 	Omitted  int    // number of jobs that didn't fit in Data
+	Index    uint64 // the log index of the view that was read
 }
 
 // Tracker caches the decoded jobs between witness heartbeats. The zero value is ready to use. It is
@@ -70,6 +71,7 @@ func (t *Tracker) Update(v *raftfsm.View, now time.Time) Summary {
 	if hasChanged {
 		t.summary = t.summarize()
 	}
+	t.summary.Index = v.Index()
 	return t.summary
 }
 

@@ -11,6 +11,8 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // AttachJobs gives the node its job runner. The runner depends on the session, so it can't be
@@ -20,7 +22,29 @@ func (n *Node) AttachJobs(r *jobs.Runner) {
 		r.HeartbeatWanted = make(chan struct{}, 1)
 		n.Go(func() { n.Witness.RequestHeartbeats(r.HeartbeatWanted) })
 	}
+	r.Keeper = jobKeeper{n, make(chan struct{}, maxRecordWaits)}
 	n.jobs.Store(r)
+}
+
+// jobKeeper implements jobs.Keeper.
+type jobKeeper struct {
+	*Node
+	slots chan struct{} // limits the concurrent calls
+}
+
+// AwaitSaved always asks the leader, because this process may have other settings than its cluster.
+func (k jobKeeper) AwaitSaved(ctx context.Context) error {
+	_, err := peers.RetryRead(ctx, k.Peers, func() ([]byte, error) {
+		if k.hasOldLeader() { // it can't confirm the write
+			return nil, nil
+		}
+		return inSlot(ctx, k.slots, func() ([]byte, error) {
+			ctx, cancel := context.WithTimeout(ctx, 2*base.TaskTimeout) // as in Record
+			defer cancel()
+			return k.askLinked(ctx, wire.CallRecord, wire.RecordCall{Change: wire.JobChanged}.Encode())
+		})
+	})
+	return err
 }
 
 // Jobs returns the runner that lists and controls jobs, or nil before AttachJobs.
@@ -137,8 +161,7 @@ func (n *Node) warnOfLostJobs(r witness.Record) {
 	const unclean = "the previous cluster did not shut down cleanly"
 	switch {
 	case r.RecentJobs != nil:
-		n.Config.Logger.Warn("job state lost: pauses, resumes and triggers since the last witness heartbeat were not saved; "+
-			"repeat those from just before the failure", "reason", unclean)
+		n.Config.Logger.Info("restoring job state from the last witness heartbeat", "reason", unclean)
 	case r.UnsavedJobs:
 		n.warnOfAllJobs(unclean)
 	}

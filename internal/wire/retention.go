@@ -84,6 +84,9 @@ const (
 	LockAcquired LockChange = 1
 	LockExtended LockChange = 2
 	LockReleased LockChange = 3
+	// JobChanged means that an operator has paused, resumed or triggered a job. Jobs store their state
+	// in locks. The call has no other fields, and v1.0.0-rc.8 doesn't know it.
+	JobChanged LockChange = 4
 )
 
 // RecordCall is the request of CallRecord. It describes a committed change of a lock.
@@ -111,7 +114,7 @@ func (c RecordCall) Encode() []byte {
 func DecodeRecordCall(body []byte) (RecordCall, error) {
 	r := NewReader(body)
 	c := RecordCall{Change: LockChange(small(r)), Origin: Origin{Session: r.Uint(), Seq: r.Uint()}, Fence: r.Uint(), Lasts: decodeDuration(r)}
-	if c.Change < LockAcquired || c.Change > LockReleased {
+	if c.Change < LockAcquired || c.Change > JobChanged {
 		r.Fail("an invalid change of a lock")
 	}
 	return c, r.End()

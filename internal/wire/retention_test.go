@@ -97,7 +97,7 @@ func TestInvalidMessagesAboutDetachedLocksAreRejected(t *testing.T) {
 		"an expired lock":     {restating(1, func(l *Restored) { l.Left = 0 }), restate},
 		"no token":            {restating(1, func(l *Restored) { l.Fence = 0 }), restate},
 		"no change":           {RecordCall{}.Encode(), record},
-		"an unknown change":   {RecordCall{Change: LockReleased + 1}.Encode(), record},
+		"an unknown change":   {RecordCall{Change: JobChanged + 1}.Encode(), record},
 		"a negative duration": {RecordCall{Change: LockAcquired, Lasts: -time.Second}.Encode(), record},
 		"a negative wish":     {TermsCall{Wanted: -time.Second}.Encode(), decoderOf(DecodeTermsCall)},
 	} {

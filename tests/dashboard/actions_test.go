@@ -103,7 +103,9 @@ func TestAPauseThatTheWitnessMissedIsAFinding(t *testing.T) {
 		act(t, m, "pause", "key=saved")
 		time.Sleep(30 * time.Second)
 		w.rude.Store(true)
-		act(t, m, "pause", "key=missed")
+		if got := webtest.Send(m.Handler(), "POST /pause key=missed"); got.Code != http.StatusAccepted {
+			t.Errorf("POST /pause during a witness outage = %d %s, want 202 for an unknown outcome", got.Code, got.Body)
+		}
 		time.Sleep(100 * time.Millisecond)
 		c.Kill(leader)
 		c.Kill((leader + 2) % 3)

@@ -40,6 +40,7 @@ type fleet struct {
 	size     int
 	witness  *distlocktest.Witness // nil unless it is from withWitness
 	warnings fixture.Log
+	log      fixture.Log                              // also has the level Info
 	job      func(ctx context.Context, run int) error // returns nil at once by default
 
 	mu   sync.Mutex // guards runs
@@ -55,7 +56,7 @@ type run struct {
 func withFleet(t *testing.T, n int, test func(*fleet), change ...func(int, *distlock.Config)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fleet{t: t, size: n, job: func(context.Context, int) error { return nil }}
-		logger := slog.New(slog.NewTextHandler(&f.warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		logger := slog.New(slog.NewMultiHandler(slog.NewTextHandler(&f.warnings, &slog.HandlerOptions{Level: slog.LevelWarn}), slog.NewTextHandler(&f.log, nil)))
 		f.Cluster = distlocktest.New(t, n, append(change, func(_ int, c *distlock.Config) { c.Logger = logger })...)
 		test(f)
 	})

@@ -120,7 +120,7 @@ func TestSavedStateIsRestoredOnlyOnce(t *testing.T) {
 			f.runCron(0, s)
 		}
 		f.wantTicks(at(3, 0))
-		f.wantWarning(stateLost, "did not shut down cleanly")
+		f.wantWarning("cron ticks missed", "the previous cluster failed")
 	})
 }
 

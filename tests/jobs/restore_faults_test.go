@@ -56,7 +56,7 @@ func withRestoreHook(t *testing.T, how string, test func(f *fleet, restart func(
 					awaitTakeover(f)
 				}
 				time.Sleep(time.Millisecond)
-				restored := strings.Contains(f.warnings.String(), "since the last witness heartbeat")
+				restored := strings.Contains(f.log.String(), "from the last witness heartbeat")
 				if how == "clean" {
 					restored = strings.Contains(record, "recentJobs")
 				}

@@ -162,7 +162,7 @@ func TestRetryThatIsDueAfterATakeoverRuns(t *testing.T) {
 	})
 }
 
-func TestTakeoverRestoresEachPauseWithAWarning(t *testing.T) {
+func TestTakeoverRestoresEachPause(t *testing.T) {
 	withWitness(t, 1, func(f *fleet) {
 		f.runCron(0, atThree)
 		go f.Member(0).RunSingleton(f.t.Context(), "mailer", untilCancelled)
@@ -173,9 +173,7 @@ func TestTakeoverRestoresEachPauseWithAWarning(t *testing.T) {
 		go f.Member(0).RunSingleton(f.t.Context(), "mailer", func(context.Context) error { f.t.Error("the paused job runs"); return nil })
 		f.Skip(day)
 		f.wantRuns(0)
-		f.wantWarning("job pause restored", "key=mailer")
-		f.wantWarning("job pause restored", "key="+key)
-		f.wantNoWarning("paused jobs start again")
+		f.wantNoWarning("pause")
 	})
 }
 

@@ -28,6 +28,9 @@ func (k *Keeper) Cover(ctx context.Context, call wire.RecordCall) (wire.RecordRe
 	if err := k.term.Barrier(ctx); err != nil {
 		return wire.RecordReply{}, err
 	}
+	if call.Change == wire.JobChanged {
+		return wire.RecordReply{}, k.witness.AwaitJobs(ctx)
+	}
 	if err := k.awaitBook(ctx); err != nil {
 		return wire.RecordReply{}, err
 	}

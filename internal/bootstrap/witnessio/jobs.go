@@ -2,6 +2,7 @@ package witnessio
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
@@ -17,21 +18,29 @@ import (
 //
 // The jobs are therefore read on a separate goroutine. If the read is slow, the heartbeat carries
 // an older state. This is safe because the next cluster always treats this state as possibly stale.
+// Only an operator's command must not be lost, so it waits for a heartbeat that includes it.
 
 // maxJobsWait is how long a heartbeat waits for the job state. It is a tenth of the shortest
 // heartbeat interval, which is enough time to check thousands of jobs for changes.
 const maxJobsWait = witness.MinTimeout / 80
 
-// jobReader reads the job state for one term's heartbeats. The call lock guards its fields.
+// jobReader reads the job state for one term's heartbeats. The call lock guards its fields,
+// except for offered.
 type jobReader struct {
 	term    *leader.Term
 	tracker jobs.Tracker      // owned by the read goroutine while one is running
 	result  chan jobs.Summary // the running read's result; nil if none is running
 	last    witness.Jobs
+	index   uint64 // the log index at which last was read
+	offered atomic.Pointer[offeredJobs]
 }
 
-// jobsForHeartbeat returns the latest job state that the leader has read in term. The caller must
-// hold the call lock.
+// offeredJobs says that the heartbeat with the given number, and each later one of its term,
+// carries the jobs' state as of the given log index or a later one.
+type offeredJobs struct{ index, heartbeat uint64 }
+
+// jobsForHeartbeat returns the latest job state that the leader has read in term, for the heartbeat
+// that begins next. The caller must hold the call lock.
 func (w *Witness) jobsForHeartbeat(term *leader.Term) witness.Jobs {
 	// Check for a restore in progress before taking the view. If the restore has finished, the view is
 	// then sure to include the restored jobs.
@@ -45,7 +54,31 @@ func (w *Witness) jobsForHeartbeat(term *leader.Term) witness.Jobs {
 		r = &jobReader{term: term, last: witness.Jobs{IsPending: true}}
 		w.jobReader.Store(r)
 	}
-	return r.read(w.node.Go, func() jobs.Summary { return r.tracker.Update(view, w.cfg.WallClock()) })
+	state := r.read(w.node.Go, func() jobs.Summary { return r.tracker.Update(view, w.cfg.WallClock()) })
+	begun, _, _ := w.heartbeats.state()
+	r.offered.Store(&offeredJobs{index: r.index, heartbeat: begun + 1})
+	return state
+}
+
+// AwaitJobs can't just wait for the next heartbeat, which may carry an older state.
+func (t termWitness) AwaitJobs(ctx context.Context) error {
+	index := t.term.View().Index()
+	for needed := uint64(0); ; {
+		if err := t.w.awaitHeartbeat(ctx, t.term, t.w.heartbeats.requested); err != nil {
+			return err
+		}
+		if r := t.w.jobReader.Load(); needed == 0 && r != nil && r.term == t.term {
+			if offered := r.offered.Load(); offered != nil && offered.index >= index {
+				needed = offered.heartbeat
+			}
+		}
+		switch _, acked, _ := t.w.heartbeats.state(); {
+		case t.term.HasEnded(): // the heartbeat may be a later term's
+			return leader.ErrNotLeader
+		case needed != 0 && acked >= needed:
+			return nil
+		}
+	}
 }
 
 // read starts reading the job state on a new goroutine, unless an earlier read is still running. It
@@ -69,7 +102,7 @@ func (r *jobReader) read(spawn func(func()) bool, update func() jobs.Summary) wi
 
 // keep saves a finished read's result, which allows the next read to start.
 func (r *jobReader) keep(s jobs.Summary) {
-	r.result = nil
+	r.result, r.index = nil, s.Index
 	r.last = witness.Jobs{HasState: s.HasState, Data: s.Data, Omitted: s.Omitted}
 }
 
