@@ -273,7 +273,7 @@ func ExampleCluster_Adopt() {
 	defer cluster.Close()
 	lock := must(cluster.Lock(ctx, "upload"))
 	taken := must(cluster.Adopt(ctx, lock.Handle())) // usually in another process
-	fmt.Println(lock.Err(), taken.Fence() == lock.Fence(), taken.Unlock(ctx))
+	fmt.Println(lock.Err(), taken.Fence() > lock.Fence(), taken.Unlock(ctx))
 	// Output: moved to another holder true <nil>
 }
 

@@ -81,10 +81,6 @@ func FenceFrom(ctx context.Context) (Fence, bool) {
 //   - LockAll issues one token for all its keys. Call Admit for each key you access.
 //   - Extend and Downgrade keep the token. Never write after Downgrade: Admit would allow it, but
 //     other shared holders may already be reading. [SQLGuard.Tx] rejects such a write.
-//   - Adopt keeps the token, even for a Detached lock, so Admit accepts both the old and the new
-//     holder. If the old holder might be paused, call Release or ForceUnlock and reacquire the key.
-//     That isn't necessary if it only writes with [SQLGuard.Tx], which rejects a moved lock. A
-//     lock that a new cluster has restored has a new token already.
 //   - Tokens from separate deployments or Groups are not comparable, so each needs its own guards.
 //     When moving a key to another one, wait for its old holders to finish, then switch to a fresh
 //     guard, because the new tokens may be lower. A cluster that replaces a failed one in the same

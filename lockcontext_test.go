@@ -41,6 +41,22 @@ func acquire(t *testing.T, ctx context.Context, c distlock.Locker, key string) *
 	return l
 }
 
+// An adopted lock has another token than its handle.
+func TestACallAcceptsTheContextOfAnAdoptedLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 3).Member(0)
+		for name, call := range endingCalls {
+			l, err := c.Adopt(t.Context(), acquire(t, t.Context(), c, name).Handle())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := call(l.Context(t.Context()), c, l); err != nil {
+				t.Errorf("%s() = %v, want nil", name, err)
+			}
+		}
+	})
+}
+
 func TestACallAcceptsTheContextOfTheLockThatItEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := distlocktest.New(t, 3)
@@ -139,7 +155,7 @@ func TestACallWithItsLocksContextStillGivesUp(t *testing.T) {
 	})
 }
 
-// Adopt keeps the fencing token and the handle, so all of these calls could hit the next holder.
+// Adopt keeps the key and the handle, so these calls could hit the next holder.
 func TestACallWithAFormerHoldersContextSparesTheNextHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distlocktest.New(t, 1).Member(0)

@@ -27,7 +27,8 @@ const RestoreVersion = 4
 
 // StandInVersion is the first log format version in which a stand-in keeps its holder's name and
 // its start, can be adopted, and is a real cooldown if it stands in for one. It introduced the
-// Merge command, and adds the holder's name to a stand-in's fields in snapshots.
+// Merge command, and adds the holder's name to a stand-in's fields in snapshots. From this version
+// on, every adoption issues a new token.
 const StandInVersion = 5
 
 // Limits on a single log entry.

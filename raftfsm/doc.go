@@ -23,6 +23,7 @@
 //     acknowledges or its session is closed or expires (revoke.go).
 //   - A handle contains a MAC over the session, sequence number and fencing token, keyed by the
 //     session's nonce. A grant that changes sessions records its origin, so its handle stays valid.
+//     That holds even for an adopted grant, which gets a new token (adopt.go).
 //   - A detached grant belongs to its session until its expiry is committed. A cooldown is a grant
 //     that was lost without Unlock and still blocks its keys (timers.go).
 //   - Both outlast the cluster. outlasting.go lists them, and restore.go gives them stand-ins in

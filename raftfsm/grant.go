@@ -19,9 +19,10 @@ const (
 // nextFence marks r as granted and assigns it the next fencing token. r must be mutable.
 //
 // Invariant: every grant's token is higher than all tokens this cluster issued before it. All keys
-// share one replicated counter, which only changes here, for stand-ins, in confirmFounder and in
-// raiseFences, and never decreases. Callers fail the request rather than let the counter pass
-// MaxFence. If a token were reused, a guard couldn't distinguish a stale holder from its successor.
+// share one replicated counter, which only changes here, for stand-ins and adopters, in
+// confirmFounder and in raiseFences, and never decreases. Callers fail the request rather than let
+// the counter pass MaxFence. If a token were reused, a guard couldn't distinguish a stale holder
+// from its successor.
 func (m *machine) nextFence(r *request) {
 	m.fence++
 	m.grants++
@@ -153,7 +154,7 @@ func (m *machine) vacate(key string, r *request) {
 func (m *machine) startCooldown(r *request) {
 	x := newExtras(details{keys: r.extras.keys, limit: r.extras.limit, cooldown: r.extras.cooldown})
 	x.timer = timer{expiresAt: m.elapsed + x.cooldown, armed: m.index}
-	if r.isStandIn() && m.format >= StandInVersion { // keeps its ID, and so its place in the witness
+	if r.isRenumbered() && m.format >= StandInVersion { // keeps its ID in the witness
 		x.origin, x.nonce = r.origin(), wire.NoHandle
 	}
 	m.holders -= len(r.keys())
@@ -180,7 +181,7 @@ func (m *machine) startCooldown(r *request) {
 func (m *machine) endCooldown(r *request) {
 	m.takeRequest(r.session, r.seq)
 	m.reportDisarmed(r)
-	if r.isStandIn() {
+	if r.isRenumbered() {
 		m.moves.Delete(move{from: r.extras.origin})
 	}
 	for _, key := range r.keys() {

@@ -57,6 +57,7 @@ type modelRequest struct {
 	failure         wire.Outcome
 	ends            []*modelRequest // the grants that a revoking request waits for
 	adopted         bool
+	firstFence      uint64 // the token in the handle, if the grant has got another
 	origin          wire.Origin
 	nonce           wire.UUID
 	left            int64
@@ -360,7 +361,7 @@ func (m *model) grantOfHandle(h wire.Handle) *modelRequest {
 		if g.origin.IsZero() && g.session != 0 {
 			nonce = m.sessions[g.session].owner.Nonce
 		}
-		if g.state == "granted" && h == wire.NewHandle(nonce, g.from(), g.fence) {
+		if g.state == "granted" && h == wire.NewHandle(nonce, g.from(), cmp.Or(g.firstFence, g.fence)) {
 			return g
 		}
 	}
@@ -443,6 +444,11 @@ func (m *model) move(g, w *modelRequest) {
 	g.options.Under = 0
 	g.revision = 0
 	m.sessions[g.session].requests[g.seq] = g
+	if m.version >= StandInVersion {
+		m.fence++
+		g.firstFence, g.fence = cmp.Or(g.firstFence, g.fence), m.fence
+		m.held = append(slices.DeleteFunc(m.held, func(h *modelRequest) bool { return h == g }), g)
+	}
 	m.emitState(g)
 	if slices.ContainsFunc(m.revokers, func(w *modelRequest) bool { return w.state == "adopting" && w.ends[0] == g }) {
 		m.revoke(g, wire.CodeMoved)

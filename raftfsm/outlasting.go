@@ -22,7 +22,7 @@ func (r *request) isOutlasting() bool {
 
 // id returns the ID of an outlasting lock, which is the token in its handle.
 func (r *request) id() uint64 {
-	if r.isStandIn() {
+	if r.isRenumbered() {
 		return r.origin().Seq
 	}
 	return r.fence
@@ -74,7 +74,7 @@ func (s *state) describe(r *request) wire.Restored {
 		l.Left = x.timer.left(s.elapsed)
 	case !r.isDetached(): // the cooldown begins when the session expires
 		l.Left = max(s.ttl, s.previousTTL) + x.cooldown
-	case r.isStandIn():
+	case r.isRenumbered():
 		l.Check, l.Left, l.Cooldown = x.nonce, x.timer.left(s.elapsed), x.cooldown
 	default:
 		l.Check = wire.NewHandle(s.nonceOf(r), r.origin(), r.fence).Check()

@@ -14,12 +14,9 @@ import (
 // Invariant: a stand-in has a new token. Whoever reports the lock may not know that it has ended
 // and that the key had later holders, so its old token must stay stale. Nobody may use the new one
 // either, because tokens from the grace period can be lower than the earlier cluster's. An adopter
-// therefore gets yet another.
+// therefore gets yet another (adopt.go).
 //
 // See tests/model/restore.pml.
-
-// earlierCluster is the Origin.Session of a stand-in, whose Origin.Seq is the original token.
-const earlierCluster = noSession + 1
 
 // standInSite is what listings show instead of the code that acquired a stand-in.
 const standInSite = "an earlier cluster"
@@ -41,14 +38,6 @@ func (r *request) isStandIn() bool { return r.origin().Session == earlierCluster
 // totals help to decide which cluster survives a split brain (see hasGranted in package bootstrap).
 func (r *request) isCounted() bool {
 	return !r.isStandIn() || r.extras.timer.byHandle || r.extras.adopted
-}
-
-// standInFor returns the stand-in for the grant identified by h, or nil.
-func (m *machine) standInFor(h wire.Handle) *request {
-	if r := m.byOrigin(standInOrigin(h.Fence)); r != nil && r.extras.nonce == h.Check() {
-		return r
-	}
-	return nil
 }
 
 // restore applies a Restore.
@@ -238,33 +227,6 @@ func (m *machine) newStandIn(l wire.Restored) *request {
 		x.timer.expiresAt = m.elapsed + x.cooldown
 	}
 	return r
-}
-
-// isAdoptable reports whether an adopter can get a usable token for the stand-in r. It can't if a
-// force-unlock has yet to revoke r, because that only looks for the old token.
-func (m *machine) isAdoptable(r *request) bool {
-	for _, key := range r.keys() {
-		if f, isForced := m.revoking.Get(fenceRange{key: key}); isForced && f.from <= r.fence && r.fence <= f.to {
-			return false
-		}
-	}
-	return m.format >= StandInVersion && m.granting() && m.fence+1 < fenceEnd
-}
-
-// withNextFence returns a copy of the stand-in r that has the next token. The caller must have
-// removed r from m.requests, and must reassign the result. No request can be waiting for r's old
-// token, because a grant without a session is revoked immediately.
-func (m *machine) withNextFence(r *request) *request {
-	if !r.isCounted() {
-		m.grants++
-	}
-	for _, key := range r.keys() {
-		m.holds.Delete(indexEntry{key: key, at: r.rank()})
-	}
-	m.fence++
-	c := *r
-	c.fence = m.fence
-	return &c
 }
 
 // HasStandIn reports whether the lock that had the given token in an earlier cluster is restored,

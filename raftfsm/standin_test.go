@@ -92,7 +92,7 @@ func TestFormat4HasNoneOfTheAdditions(t *testing.T) {
 	}
 }
 
-func TestAnAdoptedStandInGetsOneNewTokenAndKeepsItsHandle(t *testing.T) {
+func TestAnAdoptedStandInGetsNewTokensAndKeepsItsHandle(t *testing.T) {
 	for _, mode := range []wire.Mode{wire.Exclusive, wire.Shared, wire.Units} {
 		f, apply := inGracePeriodOf(Version, 2)
 		if o := outcomeOf(apply(restoring(report("jk", mode, 7, 90)), opsOf(1, adoptOp(1, 7))), 1); o.Code != wire.CodeNotHeld {
@@ -104,8 +104,8 @@ func TestAnAdoptedStandInGetsOneNewTokenAndKeepsItsHandle(t *testing.T) {
 			t.Errorf("mode %d: got %+v, want an adoption with the token %d", mode, first, other.Fence+1)
 		}
 		second := outcomeOf(apply(opsOf(2, adoptOp(4, 7)), opsOf(1, wire.Op{Kind: wire.OpConfirm, Seq: 3})), 4)
-		if second.Kind != wire.OutAdopted || second.Fence != first.Fence {
-			t.Errorf("mode %d: the second adopter got %+v, want an adoption with the token %d", mode, second, first.Fence)
+		if second.Kind != wire.OutAdopted || second.Fence != first.Fence+1 {
+			t.Errorf("mode %d: the second adopter got %+v, want an adoption with the token %d", mode, second, first.Fence+1)
 		}
 
 		apply(opsOf(2, wire.Op{Kind: wire.OpSetTimeLimit, Seq: 4, Options: &wire.RequestOptions{Time: 70, Revision: 1}}), Close{Session: 2})

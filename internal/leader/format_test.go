@@ -5,6 +5,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
 )
 
 func TestFormatOnlyRisesIfEveryServerReadsIt(t *testing.T) {
@@ -36,6 +37,22 @@ func TestTermContinuesTheFormatOfTheLog(t *testing.T) {
 		for ofLog, want := range map[uint64]uint64{1: wire.MinFormat, wire.Format + 1: wire.Format + 1} {
 			if term.continueFormat(ofLog); term.Format() != want {
 				t.Errorf("after a log in format %d, the term writes %d, want %d", ofLog, term.Format(), want)
+			}
+		}
+	})
+}
+
+func TestAnAdoptionRaisesTheFormatIfEveryServerReadsIt(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		_, term := newFakeCluster(t)
+		for _, c := range []struct {
+			kind        wire.OpKind
+			serversRead bool
+			want        uint64
+		}{{wire.OpAdopt, false, wire.MinFormat}, {wire.OpRelease, true, wire.MinFormat}, {wire.OpAdopt, true, raftfsm.StandInVersion}} {
+			term.ServersRead = func(uint64) bool { return c.serversRead }
+			if term.prepareAdoptions([]wire.Op{{Kind: c.kind}}); term.Format() != c.want {
+				t.Errorf("%+v: the term writes format %d", c, term.Format())
 			}
 		}
 	})

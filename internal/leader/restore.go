@@ -165,16 +165,3 @@ func (t *Term) ForgetRestored() {
 	defer func() { <-t.restored.turn }()
 	t.restored.until = map[uint64]time.Time{}
 }
-
-// allowAdoptions upgrades the log format if one of ops adopts a stand-in that was restored during a
-// rolling update.
-func (t *Term) allowAdoptions(ops []wire.Op) {
-	if t.Format() != raftfsm.RestoreVersion {
-		return
-	}
-	for i := range ops {
-		if o := &ops[i]; o.Kind == wire.OpAdopt && t.View().HasStandIn(o.Options.Handle.Fence) {
-			t.TryFormat(raftfsm.StandInVersion)
-		}
-	}
-}

@@ -232,7 +232,7 @@ func TestDetachedOutlivesSession(t *testing.T) {
 				// A late Unlock of the previous holder must not affect the adopter.
 				wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrSessionLost)
 				time.Sleep(ttl)
-				if err := h.Err(); err != nil || h.Fence() != g.Fence() {
+				if err := h.Err(); err != nil || h.Fence() <= g.Fence() {
 					t.Error("adopted:", err, h.Fence(), g.Fence())
 				}
 				if err := h.Release(bg); err != nil {

@@ -251,6 +251,14 @@ func (g *Grant) Handle() wire.Handle {
 	return g.handleLocked()
 }
 
+// HasHandle reports whether h identifies the grant. The tokens don't tell, because an adopted grant
+// has a later one than its handle.
+func (g *Grant) HasHandle(h wire.Handle) bool {
+	g.m.mu.Lock()
+	defer g.m.mu.Unlock()
+	return g.handleLocked() == h
+}
+
 func (g *Grant) handleLocked() wire.Handle {
 	switch {
 	case g.extras != nil && g.extras.handle != nil:

@@ -82,10 +82,9 @@ func (m *Manager) Extend(ctx context.Context, h wire.Handle, d time.Duration, co
 	}
 }
 
-// Adopt moves the grant that h identifies to this process. The grant keeps its fencing token,
-// unless it was restored from an earlier cluster. Adopt returns once the previous holder has closed
-// Done or its session is gone. The grant's TTL restarts when Adopt returns, and a detached grant
-// becomes an ordinary one.
+// Adopt moves the grant that h identifies to this process. The grant gets a new fencing token, and
+// keeps its handle. Adopt returns once the previous holder has closed Done or its session is gone.
+// The grant's TTL restarts when Adopt returns, and a detached grant becomes an ordinary one.
 //
 // If no current grant has that handle, the error matches ErrNotHeld. If ctx is done first, Adopt
 // withdraws the request, and releases the grant if it has already moved. If the error matches

@@ -52,7 +52,7 @@ func TestReleaseByHandle(t *testing.T) {
 	})
 }
 
-func TestAdoptKeepsFenceAndHandle(t *testing.T) {
+func TestAdoptIssuesAFenceAndKeepsTheHandle(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, c *cluster) {
 		a, b := c.member("a", ttl), c.member("b", ttl)
 		defer a.Close()
@@ -64,7 +64,7 @@ func TestAdoptKeepsFenceAndHandle(t *testing.T) {
 				time.Sleep(ttl / 2)
 				h := adopt(t, to, g.Handle())
 				began := time.Now()
-				if rawErr(g) != base.ErrMoved || h.Fence() != g.Fence() || h.Mode() != g.Mode() || h.Key() != g.Key() || len(h.Keys()) != len(g.Keys()) {
+				if rawErr(g) != base.ErrMoved || h.Fence() <= g.Fence() || h.Mode() != g.Mode() || h.Key() != g.Key() || len(h.Keys()) != len(g.Keys()) {
 					t.Errorf("adopted: %v, %d, %v", rawErr(g), h.Fence(), h.Keys())
 				}
 				if h.Handle() != g.Handle() {

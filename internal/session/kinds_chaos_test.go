@@ -215,7 +215,7 @@ func randomCall(ctx context.Context, rng *rand.Rand, m *Manager, h *holdings, lo
 		}
 		moved.Add(1)
 		r := from.r
-		r.Detached = 0
+		r.Detached, r.Mode = 0, g.Mode()
 		x = h.add(g, r)
 	default:
 		r := randomRequest(rng)

@@ -105,7 +105,7 @@ func (c *cluster) observe(res *raftfsm.Result) {
 			}
 		}
 		if o.Kind == wire.OutAdopted && c.moving != nil {
-			c.moving(o.Fence)
+			c.moving(c.requests[[2]uint64{o.Session, o.Seq}].Handle.Fence)
 		}
 	}
 }
@@ -369,7 +369,7 @@ func (l *fakeLink) Submit(session uint64, ops []wire.Op) error {
 			switch o.Kind {
 			case wire.OpAcquire:
 				l.c.requests[[2]uint64{session, o.Seq}] = &wire.RequestOptions{Keys: []string{o.Key}}
-			case wire.OpRequest:
+			case wire.OpRequest, wire.OpAdopt:
 				l.c.requests[[2]uint64{session, o.Seq}] = o.Options
 			}
 		}

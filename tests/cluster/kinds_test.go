@@ -306,7 +306,7 @@ func testDetachedOutlivesLeave(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.Fence() != l.Fence() || got.Key() != "k" || got.Handle() != l.Handle() {
+	if got.Fence() <= l.Fence() || got.Key() != "k" || got.Handle() != l.Handle() {
 		t.Errorf("adopted %q with fence %d, handle %q; it was %d, %q", got.Key(), got.Fence(), got.Handle(), l.Fence(), l.Handle())
 	}
 	info, _ := lockInfoOf(t, ctx, b, "k")
@@ -330,9 +330,10 @@ func testAdopt(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantDone(t, l, distlock.ErrMoved)
-	if got.Fence() != l.Fence() {
-		t.Errorf("fence %d, want %d", got.Fence(), l.Fence())
+	if got.Fence() <= l.Fence() {
+		t.Errorf("fence %d, want one above %d", got.Fence(), l.Fence())
 	}
+	fixture.WantError(t, "CheckFence of the previous holder", a.CheckFence(ctx, "k", l.Fence()), distlock.ErrStaleFence)
 	wantHeld(t, ctx, a, got)
 	err = l.Unlock(ctx)
 	fixture.WantError(t, "Unlock of what was moved", err, distlock.ErrNotHeld)
@@ -350,7 +351,8 @@ func testAdopt(t *testing.T) {
 	err = again.Unlock(ctx)
 	fixture.WantError(t, "Unlock of what was released elsewhere", err, distlock.ErrNotHeld)
 	fixture.WantError(t, "Unlock of what was released elsewhere", err, distlock.ErrUnlocked)
-	want := []distlock.EventType{distlock.EventGranted, distlock.EventMoved, distlock.EventMoved, distlock.EventReleased}
+	adoption := []distlock.EventType{distlock.EventReleased, distlock.EventGranted, distlock.EventMoved}
+	want := slices.Concat([]distlock.EventType{distlock.EventGranted}, adoption, adoption, []distlock.EventType{distlock.EventReleased})
 	if got := types(t, ctx, events, len(want)); !slices.Equal(got, want) {
 		t.Errorf("events %q", got)
 	}

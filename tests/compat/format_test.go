@@ -63,6 +63,15 @@ func wantNoRollback(t *testing.T, release *tree, m *member) {
 	m.wantHeld("k")
 }
 
+// adoptFrom makes m adopt a new lock of holder, which then releases it by its handle.
+func (m *member) adoptFrom(holder *member) (before, after grant) {
+	m.t.Helper()
+	before = holder.lock("key=moving")
+	m.call("adopt", before.query(), &after)
+	holder.call("release", before.query(), nil)
+	return before, after
+}
+
 func TestTheLogKeepsItsFormatUntilTheLastOldVoterHasGone(t *testing.T) {
 	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		members := newMembers(t, "member-", 3, setup{ttl: updateTTL, witness: serveWitness(t)})
@@ -77,9 +86,14 @@ func TestTheLogKeepsItsFormatUntilTheLastOldVoterHasGone(t *testing.T) {
 		if a := updated.try("adopt", restored.query()); a.status != http.StatusGone {
 			t.Fatalf("adopting a restored lock beside an old voter: got %s, want ErrNotHeld", a.body)
 		}
+		for _, m := range []*member{updated, old} {
+			if before, after := m.adoptFrom(members[1]); after != before {
+				t.Errorf("beside an old voter, the adopter got %+v, want %+v", after, before)
+			}
+		}
 		wantRollback(t, release, old, members)
 
-		// Finishing the update doesn't raise the format, but adopting a restored lock then does.
+		// Finishing the update doesn't raise the format, but adopting a lock then does.
 		old.restart(t, working)
 		leaderFirst(members)
 		wantRollback(t, release, old, members)
@@ -90,10 +104,15 @@ func TestTheLogKeepsItsFormatUntilTheLastOldVoterHasGone(t *testing.T) {
 			t.Errorf("the adopter got the token %d, want more than %d", adopted.Fence, restored.Fence)
 		}
 		wantNoRollback(t, release, old)
+		for _, pair := range [][2]*member{{old, updated}, {updated, old}} {
+			if before, after := pair[0].adoptFrom(pair[1]); after.Fence <= before.Fence || after.Handle != before.Handle {
+				t.Errorf("with an old client, the adopter of %+v got %+v, want a higher token and the same handle", before, after)
+			}
+		}
 	})
 }
 
-func TestOnlyRestoredLocksEndARollingRollback(t *testing.T) {
+func TestLongLocksOnlyEndARollingRollbackOnceTheyAreRestored(t *testing.T) {
 	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		members := startCluster(t, working, 3, setup{ttl: updateTTL, witness: serveWitness(t)})
 		leaderFirst(members)

@@ -49,16 +49,31 @@ func (s *stock) check(m *member) {
 	}
 }
 
-// use checks the stock, and then ends some of its locks through their handles.
+// use checks the stock, and then ends some of its locks through their handles. All servers must
+// have m's build.
 func (s *stock) use(m *member) {
 	m.t.Helper()
 	s.check(m)
+	s.adopt(m, m.build == working)
+	s.releaseRest(m)
+}
+
+// adopt ends one lock of the stock by adopting it.
+func (s *stock) adopt(m *member, wantsNewToken bool) {
+	m.t.Helper()
 	var adopted grant
-	if m.call("adopt", s.Grants["adopted"].query(), &adopted); adopted != s.Grants["adopted"] {
-		m.t.Errorf("Adopt returns %+v for %+v", adopted, s.Grants["adopted"])
+	old := s.Grants["adopted"]
+	m.call("adopt", old.query(), &adopted)
+	if adopted.Handle != old.Handle || adopted.Fence < old.Fence || (adopted.Fence > old.Fence) != wantsNewToken {
+		m.t.Errorf("Adopt returns %+v for %+v, want the same handle, and a new token: %v", adopted, old, wantsNewToken)
 	}
 	m.call("downgrade", adopted.query(), nil)
 	m.call("unlock", adopted.query(), nil)
+}
+
+// releaseRest releases the locks that adopt leaves, except for a cooldown.
+func (s *stock) releaseRest(m *member) {
+	m.t.Helper()
 	for _, name := range []string{"plain", "reader", "reader 2", "units", "pair", "cools"} {
 		m.call("release", s.Grants[name].query(), nil)
 	}

@@ -279,7 +279,7 @@ func (f *fleet) useHandle(l *instance, a answer) {
 	to := others[fence/3%uint64(len(others))]
 	got := to.call(c)
 	switch {
-	case got.Error == "" && c.Do == "adopt" && got.Fence != fence:
+	case got.Error == "" && c.Do == "adopt" && got.Fence <= fence:
 		f.t.Errorf("%s adopted a grant with fence %d from %s and has fence %d", to.id, fence, l.id, got.Fence)
 	case got.Error == "":
 	case slices.ContainsFunc(got.Is, func(name string) bool {

@@ -82,11 +82,11 @@ func TestCheckerCoversAllKinds(t *testing.T) {
 	lost := func(h *hold) { h.LetGo, h.Ended = false, never }
 	cooling := func(h *hold) { h.Cooldown = time.Duration(cool) }
 	next := func(granted instant) hold {
-		return hold{Process: "b", Key: key, Fence: 11, Asked: 5, Granted: granted, Kept: granted + 5, Ended: granted + 9, LetGo: true}
+		return hold{Process: "b", Key: key, Fence: 31, Asked: 5, Granted: granted, Kept: granted + 5, Ended: granted + 9, LetGo: true}
 	}
 	given := func(h *hold) { h.Hand, h.LetGo, h.Ended = true, false, never }
 	part := func(n int, asked, granted instant) hold {
-		return hold{Process: fmt.Sprint("p", n), Key: key, Fence: 10, Asked: asked, Granted: granted, Kept: granted + 5, Ended: granted + 9, LetGo: true, Part: n}
+		return hold{Process: fmt.Sprint("p", n), Key: key, Fence: 10, NewFence: uint64(20 + n), Asked: asked, Granted: granted, Kept: granted + 5, Ended: granted + 9, LetGo: true, Part: n}
 	}
 	over := func(h *hold) { h.Released, h.Kept, h.Ended = true, 0, 0 }
 
@@ -132,6 +132,8 @@ func TestCheckerCoversAllKinds(t *testing.T) {
 			as(a, downgrade(80, 90), func(h *hold) { h.Kept, h.Ended = 95, 99 }), as(b, func(h *hold) { h.Granted = 17 })}},
 
 		{name: "adopted", holds: []hold{as(a, given), part(1, 15, 22)}},
+		{name: "adopted with the old fence", want: "given twice", holds: []hold{as(a, given), as(part(1, 15, 22), func(h *hold) { h.NewFence = 10 })}},
+		{name: "adopted with a lower fence", want: "below an earlier", holds: []hold{as(a, given), as(part(1, 15, 22), func(h *hold) { h.NewFence = 9 })}},
 		{name: "adopted twice", holds: []hold{as(a, given), part(1, 15, 22), part(2, 23, 28)}},
 		{name: "adopted, then another's", holds: []hold{as(a, given), part(1, 15, 22), next(28)}},
 		{name: "another's while it is adopted", want: "conflicting grants held one key", holds: []hold{as(a, given), part(1, 15, 22), next(24)}},

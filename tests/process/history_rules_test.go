@@ -13,9 +13,12 @@ import (
 
 // fencesRise checks that each fence belongs to one grant in the whole cluster; a grant may have
 // several keys. A grant that was requested after another was granted must have the greater fence,
-// for any keys.
+// for any keys. An adoption counts as a grant.
 func fencesRise(holds []hold) string {
-	byAsk := slices.DeleteFunc(slices.Clone(holds), func(h hold) bool { return h.Part > 0 })
+	byAsk := slices.DeleteFunc(slices.Clone(holds), func(h hold) bool { return h.Part > 0 && h.Released })
+	for i, h := range byAsk {
+		byAsk[i].Fence = cmp.Or(h.NewFence, h.Fence)
+	}
 	byGrant := slices.Clone(byAsk)
 	slices.SortFunc(byGrant, func(a, b hold) int { return cmp.Compare(a.Granted, b.Granted) })
 	slices.SortFunc(byAsk, func(a, b hold) int { return cmp.Compare(a.Asked, b.Asked) })

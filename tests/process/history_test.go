@@ -54,6 +54,8 @@ type hold struct {
 	Hand     bool `json:"hand,omitempty"`  // the handle was shared, so any process may end the grant
 	LetGo    bool `json:"letgo,omitempty"` // the holder may have ended it by Unlock or Leave
 
+	NewFence uint64 `json:"newfence,omitempty"` // what an adopter got; Fence stays that of part 0
+
 	Downgrading instant `json:"lowering,omitempty"` // before Downgrade was called, or 0
 	Downgraded  instant `json:"lowered,omitempty"`  // after Downgrade succeeded, or 0
 }
@@ -177,7 +179,7 @@ func (h hold) String() string {
 	case h.Released:
 		what = "release of " + what
 	case h.Part > 0:
-		what = "adoption of " + what
+		what = fmt.Sprintf("adoption of %s as fence %d", what, h.NewFence)
 	}
 	switch h.Mode {
 	case shared:

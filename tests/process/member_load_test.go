@@ -150,7 +150,14 @@ func (g *trackedGrant) granted() {
 		g.holds = nil
 		return
 	}
-	g.each(func(h *hold) { h.Fence, h.Granted, h.Kept = uint64(g.lock.Fence()), at, at })
+	g.each(func(h *hold) {
+		h.Granted, h.Kept = at, at
+		if h.Part == 0 {
+			h.Fence = uint64(g.lock.Fence())
+		} else {
+			h.NewFence = uint64(g.lock.Fence())
+		}
+	})
 	g.tell()
 }
 

@@ -460,6 +460,23 @@ func TestVirtualARestoredLockKeepsItsNature(t *testing.T) {
 	})
 }
 
+func TestVirtualAnAdoptedLockKeepsItsCooldownThroughATakeover(t *testing.T) {
+	withPages(t, 1, func(o outlasting, _ *pagedStore) {
+		m := o.all[0]
+		old := o.lock(m, "report", distlock.Detached(time.Minute), distlock.Cooldown(time.Hour))
+		adopted, err := m.Cluster().Adopt(o.Until(time.Second), old.Handle())
+		o.Succeeds(err)
+		if adopted.Fence() <= old.Fence() {
+			o.Errorf("the adopted lock has the token %v, want one above %v", adopted.Fence(), old.Fence())
+		}
+		time.Sleep(2 * time.Minute)
+		o.crashAndRestart(o.all...)
+		o.awaitGrants(o.all...)
+		_, err = m.Cluster().TryLock(o.Until(time.Second), "report")
+		o.WantFailure("TryLock", err, "cooldown", distlock.ErrHeld)
+	})
+}
+
 // The cluster adopts a longer SessionTTL once its last process with the shorter one has left.
 func TestVirtualAStoredCooldownGrowsWithTheSessionTTL(t *testing.T) {
 	const ttl = 25 * time.Second

@@ -439,8 +439,8 @@ func (t *trial) wantEnded(lock *distlock.Lock, reason error) {
 	t.want(isAny(lock.Err(), reason, distlock.ErrSessionLost, distlock.ErrClosed), "the call returned nil while Err() = %v, want %q", lock.Err(), reason)
 }
 
-// Adopt returns after the previous holder's Done has closed, with the same token and handle. Nobody
-// gets the key in between, and the previous holder's Unlock doesn't affect the new one.
+// Adopt returns after the previous holder's Done has closed, with a new token and the same handle.
+// Nobody gets the key in between, and the previous holder's Unlock doesn't affect the new one.
 func adopts(s side) func(*trial) {
 	return func(t *trial) {
 		holder, caller := t.parties(s)
@@ -457,7 +457,7 @@ func adopts(s side) func(*trial) {
 			return
 		}
 		t.wantEnded(old, distlock.ErrMoved)
-		t.want(lock.Fence() == old.Fence(), "Fence() = %d, want %d", lock.Fence(), old.Fence())
+		t.want(lock.Fence() > old.Fence(), "Fence() = %d, want more than %d", lock.Fence(), old.Fence())
 		t.want(lock.Handle() == old.Handle(), "Handle() = %q, want %q", lock.Handle(), old.Handle())
 		done := t.whenDone(lock)
 		t.wantLoss("the previous holder's Unlock", old.Unlock(t.background), old)

@@ -104,7 +104,7 @@ func (p *Process) runUntilCancelled(ctx context.Context, job swarmJob) error {
 	lock := distlock.LockFrom(ctx)
 	// A job keeps its lock across a short pause, so we may see the same token again.
 	_, again := p.jobFences.LoadOrStore(lock.Fence(), true)
-	h := p.swarm.Checker.granted(p, world.Claim{Adopted: again}, world.CallStart{}, lock)
+	h := p.swarm.Checker.granted(p, world.Claim{Repeated: again}, world.CallStart{}, lock)
 	p.runningJobs.Add(1)
 	defer p.runningJobs.Add(-1)
 	err := p.work(ctx, job, longerThanAnyRun)

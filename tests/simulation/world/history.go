@@ -44,7 +44,8 @@ type History struct {
 type Claim struct {
 	Shared        bool
 	Weight, Limit int  // semaphores only
-	Adopted       bool // obtained with Adopt, so the token isn't new
+	Adopted       bool // obtained with Adopt, so the key wasn't free before
+	Repeated      bool // the same lock was recorded before, so the token isn't new
 }
 
 // IsExclusive reports whether c is neither a shared lock nor a semaphore.
@@ -129,7 +130,7 @@ func (h *History) GrantedAs(c Claim, member int, a CallStart, l *distlock.Lock) 
 		}
 		h.mixed[key] = h.mixed[key] || c != Claim{}
 	}
-	if !c.Adopted && !h.fencesMayFall {
+	if !c.Repeated && !h.fencesMayFall {
 		h.checkFenceLocked(a, n)
 		h.addOperationsLocked(n)
 	}
