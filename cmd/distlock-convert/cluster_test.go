@@ -128,8 +128,8 @@ func TestConvertedClusterHasTheOldLocks(t *testing.T) {
 
 	check(t, c.CheckFence(ctx, "snapshot", grants["snapshot"].Fence))
 	adopted := must(c.Adopt(ctx, grants["snapshot"].Handle))
-	if got := (grant{adopted.Fence(), adopted.Handle()}); got != grants["snapshot"] {
-		t.Errorf("Adopt returned %v, want %v", got, grants["snapshot"])
+	if old := grants["snapshot"]; adopted.Fence() <= old.Fence || adopted.Handle() != old.Handle {
+		t.Errorf("Adopt returned %v and %v for %v, want a higher token and the same handle", adopted.Fence(), adopted.Handle(), old)
 	}
 	check(t, errors.Join(adopted.Extend(ctx, time.Hour), adopted.Unlock(ctx)))
 	for _, name := range []string{"all", "shared/1", "shared/2", "queued", "extended", "semaphore"} {
