@@ -28,7 +28,7 @@ import (
 // failing over, or two if they share a name.
 //
 // The lock keys are the job's name (see gocron.WithName), alone and with the suffixes "@gocron",
-// "@gocron/edit" and "@run@gocron". minGap must be positive and at most 30 days, or no job will
+// "@gocron/edit" and "@run@gocron". minGap must be between 1ms and 30 days, or no job will
 // start. Wait and TTL in Config.Defaults are ignored.
 //
 // If the cluster cannot grant locks because it is leaderless, new or full, a run is skipped after
@@ -136,8 +136,8 @@ const (
 )
 
 func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
-	if l.minGap <= 0 {
-		return nil, fmt.Errorf("gocronlock: %w minGap %v: must be positive", distlock.ErrInvalid, l.minGap)
+	if l.minGap < time.Millisecond {
+		return nil, fmt.Errorf("gocronlock: %w minGap %v: must be at least 1ms; a plain number counts nanoseconds, so give it a unit", distlock.ErrInvalid, l.minGap)
 	}
 	if l.minGap > longest || len(key) > maxName { // no retry would help
 		return nil, fmt.Errorf("gocronlock: %w: minGap is %v and the name is %d bytes; the limits are 30 days and %d bytes",

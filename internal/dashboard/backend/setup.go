@@ -58,8 +58,7 @@ func (r *recorder) watchSetup(now time.Time) {
 // test clusters.
 //
 // On loopback, the only risk is a process that is running alone by mistake, because it started
-// without its environment variables. A witness doesn't help in that case. Such a process also has
-// the default Group, so it uses a different witness record from the rest of its service.
+// without its environment variables.
 func (r *recorder) mayHaveRisks() bool {
 	aloneByMistake := r.hasNoPeers() && !r.cfg.Setup.MeantAlone
 	return !r.cfg.Hooks.NoSetupWarnings && (!r.isOnLoopback() || aloneByMistake)

@@ -74,7 +74,7 @@ func TestFindings(t *testing.T) {
 		"an isolated client": {func(v *Facts) { outage(v, 30); v.Isolated, v.Voters.Answering = true, 0 },
 			alone + nextStep + " shop-1 cannot reach any voter, so its dashboard does not offer Reform: use a surviving voter's dashboard. " +
 				"If there is none, " +
-				"list every missing process in a file named reform in the DataDir of shop-1, one per line, or pass their names to Cluster.Reform." + risk},
+				"list every missing process in a file named reform in the DataDir of shop-1, one name or address per line, or pass them to Cluster.Reform." + risk},
 		"a voter has restarted": {func(v *Facts) { outage(v, 29); v.Missing[0].Restarted = true },
 			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 is running again, but without the old data. Held locks expired by 14:01:50, unless they are detached." + nextStep},
 		"one voter has restarted, and one is unreachable": {func(v *Facts) { outage(v, 30); v.Missing[0].Restarted = true },

@@ -22,7 +22,7 @@ func (v *Facts) pauseLasts() string {
 	case v.Witness.InUse && v.OmittedJobs > 0:
 		return "The witness record is full, so the pause may be lost if most voters stop."
 	case v.Witness.InUse:
-		return "The pause survives restarts once the next heartbeat has saved it in the witness."
+		return "The pause is stored in the witness, so it survives restarts."
 	}
 	return "This cluster has neither a DataDir nor a witness, so the pause is lost if all voters and standbys stop."
 }
