@@ -74,7 +74,9 @@ func TestTheWaitOnANewDatabase(t *testing.T) {
 }
 
 func TestLoopbackSkipsTheWaitOnANewDatabase(t *testing.T) {
-	cluster, err := distlock.Start(distlock.Config{Group: "shop", Bind: "127.0.0.1:0", Insecure: true, Witness: distlocktest.NewWitness(), WitnessTimeout: time.Hour})
+	cluster, err := distlock.Start(distlock.Config{
+		Group: "shop", Bind: "127.0.0.1:0", Expect: 1, Insecure: true, Witness: distlocktest.NewWitness(), WitnessTimeout: time.Hour,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/harness/nodetest"
@@ -40,14 +39,14 @@ func TestProcessDoesNotJoinAnEndedClusterThatGossipStillLists(t *testing.T) {
 	})
 }
 
-// With a witness, one pending address lets the roll call pass, but leaves open which cluster the
+// After Reform, a pending address lets the roll call pass, but leaves open which cluster the
 // list leads to.
 func TestNewcomerFoundsNothingBesideAClusterThatMayBeItsOwn(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		c := configListing(t, vacantAddrs(t)[0])
-		c.Voters, c.Witness, c.WitnessTimeout = 3, distlocktest.NewWitness(), 20*time.Second
 		cutOff(t, c)
 		n := startFree(t, c)
+		n.Identity.ConfirmReform()
 		nodetest.Await(t, n, "nothing blocks the process", func() bool { return !fromLoop(t, n, n.Driver.View).Blocked })
 		hearStaleGossip(t, n, memberOfOpen(wire.NewUUID()))
 		if !fromLoop(t, n, n.Driver.View).Blocked {

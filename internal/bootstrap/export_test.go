@@ -91,6 +91,8 @@ func (pr *Prober) Survey() rules.QuorumProbe {
 	return pr.probeQuorum(pr.identity.ClusterID(), nil).QuorumProbe
 }
 
+func (id *Identity) ConfirmReform() { id.setReformConfirmed(true) }
+
 func (id *Identity) ReformIsConfirmed() bool { return id.isReformConfirmed() }
 
 // LeadInSteps is a second Lead, for a term that grants no locks yet. The caller runs each round.

@@ -7,8 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 )
 
 // socketName returns an address in the abstract namespace. Like a port, it belongs to one network
@@ -23,7 +22,7 @@ func (l lingering) acquire() (held []io.Closer) {
 	if socket, err := net.ListenPacket("unixgram", l.socketName()); err == nil {
 		held = append(held, socket)
 	}
-	if dir, err := lockDirectory(l.dir, unix.LOCK_SH); err == nil {
+	if dir, err := lockDirectory(l.dir, syscall.LOCK_SH); err == nil {
 		held = append(held, dir)
 	}
 	return held
@@ -36,13 +35,13 @@ func (l lingering) isAbsent() bool {
 	if err == nil {
 		_ = socket.Close() // nothing was sent
 	}
-	if !errors.Is(err, unix.ECONNREFUSED) {
+	if !errors.Is(err, syscall.ECONNREFUSED) {
 		return false
 	}
 	if l.dir == "" {
 		return true
 	}
-	dir, err := lockDirectory(l.dir, unix.LOCK_EX)
+	dir, err := lockDirectory(l.dir, syscall.LOCK_EX)
 	return err == nil && dir.Close() == nil
 }
 
@@ -51,7 +50,7 @@ func lockDirectory(path string, mode int) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(dir.Fd()), mode|unix.LOCK_NB); err != nil {
+	if err := syscall.Flock(int(dir.Fd()), mode|syscall.LOCK_NB); err != nil {
 		return nil, errors.Join(err, dir.Close())
 	}
 	return dir, nil

@@ -40,7 +40,7 @@ func (t Table) checkNamesakes(ctx context.Context, tx Querier) error {
 	found, err := t.findNamesake(ctx, tx, rowFilter{"fence", "<>", "0"}) // a new floor row has 0
 	switch {
 	case err != nil:
-		return fmt.Errorf("SQLGuard: creating Table %s with Dialect %q: %w", t.name, t.dialect, err)
+		return fmt.Errorf("SQLGuard: checking the schema for Table %s with Dialect %q: %w", t.name, t.dialect, err)
 	case found.match == nil:
 		return nil
 	}

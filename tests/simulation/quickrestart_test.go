@@ -83,7 +83,8 @@ func TestLongARestartJoinsTheLastVoterAtEveryInstant(t *testing.T) {
 	}
 }
 
-// restartBesideTheLastVoter starts a process the given time after the last voter has begun to leave.
+// restartBesideTheLastVoter starts a process the given time after the last voter has begun to
+// leave.
 func restartBesideTheLastVoter(w *world.World, delay time.Duration) {
 	w.Add(3, world.DefaultSessionTTL, func(m *world.Member) { m.Config.Expect, m.Config.JoinTimeout = 2, 30*time.Second })
 	w.SetRTT(w.Members, w.Members, world.OneOf(w.Rand, 100*time.Microsecond, time.Millisecond))

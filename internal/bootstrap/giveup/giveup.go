@@ -52,9 +52,9 @@ const (
 	// rules.Member.HasNothingToLose.
 	OtherClusterLeads
 
-	// NoVoterKnown means that this process has had no leader for a SessionTTL, doesn't expect any voter
-	// to come back with a log, and has no voter to wait for. It may have joined just as the last one
-	// left. It could never prove that cluster gone, and would keep attracting new processes to it.
+	// NoVoterKnown means that this process has had no leader for a SessionTTL, doesn't expect any
+	// voter to come back with a log, and has no voter to wait for. It may have joined just as the last
+	// one left. It could never prove that cluster gone, and would keep attracting new processes to it.
 	// Abandoning it is as safe as a restart, because the roll call or the record still decides whether
 	// a new cluster may start. See rules.QuorumProbe.FindsNoVoter.
 	NoVoterKnown

@@ -67,8 +67,8 @@ func (s ObservedRecord) ChallengeNotice() Change {
 	return Change{Transition: Noticing, Record: s.notice}
 }
 
-// RecreationAt returns when the leader of an in-memory cluster may replace a missing record although
-// it has no lease.
+// RecreationAt returns when the leader of an in-memory cluster may replace a missing record
+// although it has no lease.
 func (f Facts) RecreationAt() time.Time {
 	f.ReformConfirmed = false // it was about an earlier cluster
 	return f.NoticeEnd()

@@ -176,8 +176,8 @@ func (w *Witness) leadOnce(ctx context.Context, term *leader.Term, clashLog *bas
 var errMayBeReplaced = errors.New("the witness record is missing, and another cluster may have replaced this one")
 
 // checkRecreation returns errMayBeReplaced if was is missing, and the leader has to wait before it
-// writes a heartbeat (see witness/missing.go). After that wait, it advances the tokens to the clock,
-// which has passed those of any other cluster.
+// writes a heartbeat (see witness/missing.go). After that wait, it advances the tokens to the
+// clock, which has passed those of any other cluster.
 func (w *Witness) checkRecreation(ctx context.Context, term *leader.Term, was witness.ObservedRecord) error {
 	view := term.View()
 	if !was.IsMissing() || view.Durable() || w.Lease.Left(view.Cluster()) > 0 {

@@ -56,7 +56,8 @@ func TestTheCureForATextKeyKeepsPrunesTrigger(t *testing.T) {
 	db := postgres.openBy(t, dsn)
 	g := distlock.SQLGuard{Dialect: distlock.Postgres, Table: postgres.unique(t, db, "fences")}
 	exec(t, db, "CREATE TABLE "+g.Table+" (key TEXT PRIMARY KEY, "+otherColumns+")")
-	exec(t, db, "INSERT INTO "+g.Table+" (key, fence) VALUES ('', 5), ('a', 9)") // as a writer of two columns does
+	// As a writer of two columns does.
+	exec(t, db, "INSERT INTO "+g.Table+" (key, fence) VALUES ('', 5), ('a', 9)")
 	_, err := g.Prune(t.Context(), db, time.Hour)
 	wants(t, "Prune", err, nil)
 

@@ -164,7 +164,8 @@ func TestWitnessWithoutANamesakeDoesNotWarn(t *testing.T) {
 
 func TestAClusterStopsBesideANamesakeUntilItIsCured(t *testing.T) {
 	for name, cure := range map[string]string{
-		"moved":   "ALTER TABLE namesake_old.namesake SET SCHEMA namesake_new", // the refusal has left no table
+		// The refusal has left no table.
+		"moved":   "ALTER TABLE namesake_old.namesake SET SCHEMA namesake_new",
 		"copied":  createNew + "; INSERT INTO namesake_new.namesake TABLE namesake_old.namesake",
 		"deleted": "DELETE FROM namesake_old.namesake",
 	} {
@@ -212,7 +213,8 @@ func TestANamesakeOnlyMattersWithoutTheGroupsRow(t *testing.T) {
 	s := newSchemas(t, "namesake_old", "g")
 	w := s.witness(t, "pgx")
 	exec(t, s.db, "INSERT INTO "+s.old+" VALUES ('g.locks-1', 'v', '{}')")
-	for _, prepare := range []string{"SELECT", createNew} { // a leader's connection has a new search path
+	// A leader's connection has a new search path.
+	for _, prepare := range []string{"SELECT", createNew} {
 		exec(t, s.db, prepare)
 		_, _, err := w.Swap(t.Context(), "g.locks-2", "", []byte("{}"))
 		wants(t, "a page without the record", err, distlock.ErrInvalid)
