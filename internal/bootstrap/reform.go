@@ -212,6 +212,7 @@ func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 func (dr *Driver) splitByNames(gone []string) (unnamed []gossip.Member, unplaced []string) {
 	members := dr.peers.Gossip.Members()
 	known := dr.knownMembers()
+	listing, _ := dr.peers.Listing()
 	unplaced = slices.DeleteFunc(slices.Clone(gone), func(name string) bool {
 		addr, isKnown := known[name]
 		return !isKnown || addr != name && slices.Contains(gone, addr) // don't count one process twice
@@ -221,7 +222,10 @@ func (dr *Driver) splitByNames(gone []string) (unnamed []gossip.Member, unplaced
 		if i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.Addr == addr }); i >= 0 {
 			m = members[i]
 		}
-		namesIt := func(name string) bool { return name == m.Name || name == addr }
+		namesIt := func(name string) bool {
+			isItsEntry := listing.Fixed[addr] && slices.Contains(listing.Named[name], addr)
+			return name == m.Name || name == addr || isItsEntry
+		}
 		unplaced = slices.DeleteFunc(unplaced, namesIt)
 		if m.MayVote && !slices.ContainsFunc(gone, namesIt) {
 			unnamed = append(unnamed, m)

@@ -171,6 +171,8 @@ func (s store) apply(ctx context.Context, cmd command) error {
 	if err != nil && !errors.Is(err, base.ErrSessionLost) {
 		return err
 	}
+	ctx, cancel := s.despitePause(ctx)
+	defer cancel()
 	if err := cmp.Or(err, s.notifyListeners(ctx)); err != nil {
 		return err
 	}
@@ -181,6 +183,25 @@ func (s store) apply(ctx context.Context, cmd command) error {
 		return fmt.Errorf("%w: a new cluster has taken over, and may not know of the command", base.ErrSessionLost)
 	}
 	return nil
+}
+
+// despitePause returns a context like ctx that outlasts a pause by base.TaskTimeout. A job that
+// pauses itself would otherwise cancel its own command.
+func (s store) despitePause(ctx context.Context) (context.Context, context.CancelFunc) {
+	limited, cancelTimer := context.WithoutCancel(ctx), func() {}
+	if deadline, ok := ctx.Deadline(); ok {
+		limited, cancelTimer = context.WithDeadline(limited, deadline)
+	}
+	kept, cancel := context.WithCancel(limited)
+	stop := s.Spawner.AfterDone(ctx, func() {
+		switch {
+		case errors.Is(context.Cause(ctx), errPaused):
+			s.Spawner.AfterFunc(base.TaskTimeout, cancel)
+		case errors.Is(ctx.Err(), context.Canceled): // our own timer reports the deadline
+			cancel()
+		}
+	})
+	return kept, func() { stop(); cancel(); cancelTimer() }
 }
 
 // pollRecord rereads the job's record until condition returns true, and returns the last version

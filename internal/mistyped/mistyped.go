@@ -27,7 +27,10 @@ var (
 	// or a random secret that contains a #.
 	comment = regexp.MustCompile(`\s#(\D|$)|^#(.*\s|$)|\s(;|//)\s`)
 	// placeholder matches <your value>, and what a template prints for a missing value.
-	placeholder = regexp.MustCompile(`^<(nil|\w+([ _-]\S+)+)>$`)
+	placeholder   = regexp.MustCompile(`^<(nil|\w+([ _-]\S+)+)>$`)
+	bracketedWord = regexp.MustCompile(`^<\w+>$`)
+	// assignment matches a second variable, as when a file lacks its final newline.
+	assignment = regexp.MustCompile(`(DISTLOCK_|\s[A-Z]+_?)[A-Z_]+=`)
 	// curlyQuotes matches the quotes of a word processor or a chat, which no launcher removes.
 	curlyQuotes = regexp.MustCompile(`^[“”„‘’‚«»]|[“”‘’«»]$`)
 
@@ -56,10 +59,20 @@ func Value(value string) string {
 		return hasComment
 	case unexpanded.MatchString(value), unrendered.MatchString(value):
 		return hasVariable
-	case placeholder.MatchString(value):
+	case placeholder.MatchString(value), bracketedWord.MatchString(value):
 		return isPlaceholder
+	case assignment.MatchString(value):
+		return "includes another variable, which must go on its own line"
 	case curlyQuotes.MatchString(value):
 		return hasCurlyQuotes
+	}
+	return ""
+}
+
+// Punctuation detects a name that has kept a part of its line's syntax.
+func Punctuation(name string) string {
+	if strings.HasPrefix(name, "=") || strings.HasSuffix(name, ";") || strings.HasSuffix(name, ",") {
+		return "begins with = or ends with a separator"
 	}
 	return ""
 }

@@ -53,7 +53,8 @@ func (s *Settings) check(errs *input.Errors, field func(string) string) {
 
 // KeepDefaultGroup is the advice for a process whose Group is missing. Its cluster may be running
 // under the default, and a process with any other name would start a second one.
-const KeepDefaultGroup = `if the cluster already runs without a Group, set it to "` + defaultGroup + `" (DISTLOCK_GROUP=` + defaultGroup + `); ` + ChangeGroup
+const KeepDefaultGroup = `if the cluster is already running, use the name that follows distlock= in its log, even if your settings say otherwise; ` +
+	`if it runs without a Group, set DISTLOCK_GROUP=` + defaultGroup + `; ` + ChangeGroup
 
 // ChangeGroup is the advice that belongs in every error about the Group.
 const ChangeGroup = "to give a running cluster another Group, stop all processes first, because two groups grant the same locks"
@@ -62,7 +63,7 @@ const ChangeGroup = "to give a running cluster another Group, stop all processes
 // that has lost the setting would start a second cluster in the default group's record.
 func (c Config) checkGroupIsGiven(errs *input.Errors) {
 	if c.Witness != nil && c.Group == "" {
-		errs.Invalid("Config.Group", `""`, "a Witness requires it; use the same name as the other processes; "+KeepDefaultGroup)
+		errs.Invalid("Config.Group", `""`, "a Witness requires it (DISTLOCK_GROUP); "+KeepDefaultGroup)
 	}
 }
 

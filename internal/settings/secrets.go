@@ -75,7 +75,7 @@ func (s *Settings) checkSecret(errs *input.Errors, field, secret string, isRotat
 	case n < MinSecret:
 		errs.Invalid(field, length, "must be at least %d random characters; "+generateSecret, MinSecret)
 	case mistake != "" && !isRotating && (s.isTyped || isGuessable(secret)):
-		errs.Invalid(field, length, "it %s; a secret must be only random characters; "+generateSecret+"; "+rotateSecret, mistake)
+		errs.Invalid(field, length, "it %s; pass the secret itself, which is only random characters; for a new cluster, "+generateSecret+"; "+rotateSecret, mistake)
 	case mistake != "":
 		s.warnOfSecret(field, mistake+"; it is used verbatim and may be easy to guess")
 	case stray != "":

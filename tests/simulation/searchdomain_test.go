@@ -56,14 +56,18 @@ func TestVirtualAFailingSearchDomainHidesNoCluster(t *testing.T) {
 	})
 }
 
-// The record shows whether a cluster is running, so a missing name needs no confirmation.
-func TestVirtualAFailingSearchDomainDelaysNoStartWithAWitness(t *testing.T) {
+// Once there is a record, it shows whether a cluster is running, so a missing name needs no
+// confirmation.
+func TestVirtualAFailingSearchDomainDelaysNoRestartWithAWitness(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
 		w.Add(3, world.Restarts)
 		witness := distlocktest.NewWitness()
 		for _, m := range w.Members {
 			m.Config.Witness = witness
 		}
+		w.StartVoters(3)
+		w.Unlock(w.Members[0].Lock("k"))
+		w.LeaveInTurn(w.Members...)
 		breakSearchDomain(w, time.Hour, w.Members)
 		startAll(w.Members)
 		_, err := w.Members[0].Cluster().Lock(w.Until(5*time.Second), "k")

@@ -53,14 +53,13 @@ func TestVirtualOneSlowMemberDelaysNoRestart(t *testing.T) {
 		all := w.pods(5, world.Restarts, world.DefaultSessionTTL, witnessTimeoutOf(world.LongWitnessTimeout))
 		voters, client, dead := all[:3], all[3], all[4]
 		client.Config.NoVote = true
-		w.Net.Isolate(dead.IP)
 		for _, m := range all {
 			for _, listed := range all {
 				m.Config.Peers = append(m.Config.Peers, listed.Config.Bind)
 			}
 		}
-		// Without a record, the dead address may hide a lease.
-		w.run(time.Minute+world.LongWitnessTimeout, all[:4]...)
+		w.run(time.Minute, all[:4]...)
+		w.Net.Isolate(dead.IP) // without a record, it would block the first start
 		for _, m := range voters {
 			w.Net.SetDelay(client.IP, m.IP, 400*time.Millisecond, 0)
 			w.Net.SetDelay(m.IP, client.IP, 400*time.Millisecond, 0)

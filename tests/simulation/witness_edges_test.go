@@ -208,8 +208,14 @@ func TestVirtualJoinersGetTheirVotesOnceTheirWitnessRecovers(t *testing.T) {
 			w.Fatalf("wrong setup: the grace period has ended")
 		}
 
+		cluster := founder.ClusterID()
 		founder.DieWithMachine()
-		time.Sleep(world.DefaultTimeout) // there is no record yet, so a silent address may hide a lease
+		time.Sleep(world.DefaultTimeout)
+		// There is no record yet, so the silent address may hide a cluster. This needs a leader.
+		w.Succeeds(joiners[0].Cluster().Reform(w.Until(world.AMoment)))
+		if w.ClusterID() != cluster {
+			w.Errorf("the joiners have lost their cluster with its founder")
+		}
 		joiners[0].Lock("k")
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -196,7 +197,8 @@ func TestVirtualASurvivorTakesOverDespiteANotice(t *testing.T) {
 		d.Within(time.Minute, "a takeover", func() bool { return d.ReadRecord(d.table).Takeovers == 1 })
 		d.Succeeds(survivor.Cluster().WaitReady(d.Until(time.Minute)))
 		d.wantSuccessor(held, survivor)
-		d.WantBetween("the takeover", time.Since(began), 0, firstStartWait+5*time.Second)
+		// It lets a leader go first, and then has a grace period.
+		d.WantBetween("the takeover", time.Since(began), 0, firstStartWait+defaultTTL+10*time.Second)
 	})
 }
 
@@ -408,5 +410,86 @@ func TestVirtualAProcessThatAddsAWitnessOverlooksNoAddress(t *testing.T) {
 		d.Net.HealAll()
 		time.Sleep(time.Minute)
 		d.wantJoined(held, next)
+	})
+}
+
+// three starts a cluster with three voters, and returns them with the leader first.
+func (d database) three(opts ...func(*world.Member)) []*world.Member {
+	d.Net.SetDelays(time.Millisecond, 0)
+	outlasting{World: d.World}.awaitGrants(d.start(opts...), d.start(opts...), d.start(opts...))
+	d.Within(time.Minute, "three voters", func() bool { return d.VoterCount() == 3 })
+	time.Sleep(world.AMoment)
+	return d.LeaderFirst()
+}
+
+func cutFromWitness(isCut bool, members ...*world.Member) {
+	for _, m := range members {
+		m.WitnessLine().Cut.Store(isCut)
+	}
+}
+
+// The database is away for longer than the lease, and comes back empty.
+func TestVirtualNoFollowerOvertakesALeaderThatWaitsToRecreateItsRecord(t *testing.T) {
+	withDatabase(t, func(d database) {
+		all := d.three()
+		was := all[0].ClusterID()
+		cutFromWitness(true, all...)
+		time.Sleep(world.DefaultTimeout + world.AMoment)
+		d.table.Drop()
+		cutFromWitness(false, all...)
+		time.Sleep(world.AMoment)
+		outlasting{World: d.World}.awaitGrants(append(all, d.start())...)
+		if all[1].ClusterID() != was {
+			d.Errorf("the cluster was replaced, and no fault explains that")
+		}
+	})
+}
+
+// The old cluster has only seen the short timeout, and its successor has chosen the long one.
+func TestVirtualAReplacedFollowerOutlastsTheLocksOfItsSuccessor(t *testing.T) {
+	withDatabase(t, func(d database) {
+		old := d.three(onOwnMachine)
+		next := []*world.Member{d.process(onOwnMachine), d.process(onOwnMachine), d.process(onOwnMachine)}
+		cutFromWitness(true, old...)
+		d.Net.Partition([]string{next[0].IP, next[1].IP, next[2].IP})
+		startAll(next)
+		held := d.lock(next[0])
+		d.Within(5*time.Minute, "the long timeout", func() bool { return d.ReadRecord(d.table).Timeout == world.LongWitnessTimeout })
+		time.Sleep(time.Second)
+		cutFromWitness(true, next...)
+		d.table.Drop()
+		cutFromWitness(false, old...)
+		d.wantSuccessor(held, old[1])
+	})
+}
+
+// The pause cancels the context of the very call that waits for the witness.
+func TestVirtualAJobCanPauseItselfWithAWitness(t *testing.T) {
+	withDatabase(t, func(d database) {
+		c, paused := d.three()[1].Cluster(), make(chan error, 1)
+		ctx, stop := context.WithCancel(d.T.Context())
+		defer stop()
+		_ = c.RunSingleton(ctx, "mailer", func(ctx context.Context) error { // returns ctx's error
+			paused <- c.PauseJob(ctx, "mailer")
+			stop()
+			return nil
+		})
+		d.Succeeds(<-paused)
+	})
+}
+
+func TestVirtualReformAcceptsANameFromPeers(t *testing.T) {
+	withDatabase(t, func(d database) {
+		names := &fixture.Resolver{}
+		d.Names = names
+		m, dead := d.process(), d.process()
+		names.Set("shop-1.test", dead.IP)
+		m.Config.Peers = []string{m.Config.Bind, "shop-1.test:7950"}
+		d.Net.Isolate(dead.IP)
+		m.Start()
+		time.Sleep(time.Minute)
+		d.WantFailure("Reform", m.Cluster().Reform(d.Until(time.Minute), "shop-2.test:7950"), dead.IP)
+		d.Succeeds(m.Cluster().Reform(d.Until(time.Minute), "shop-1.test:7950"))
+		d.lock(m)
 	})
 }

@@ -33,7 +33,7 @@ import "time"
 // Three kinds of process write no notice:
 //
 //   - One that has seen the record in use. It keeps what it saw, even if it then finds another
-//     process's notice, and follows the ordinary rules for a heartbeat or a takeover.
+//     process's notice. It waits slightly longer than a leader, and then takes over as usual.
 //   - One with a seed list, because its roll call looks for the cluster.
 //   - One that the user has declared to be alone on loopback, as on a laptop or in a test.
 

@@ -25,7 +25,7 @@ func TestWhoWritesANotice(t *testing.T) {
 		"even if it is alone":             {voter(free, restored, alone), true, false},
 		"a missing record if it is alone": {voter(free, noRecord, alone), false, true},
 		"a clean end":                     {voter(free, ended), false, true},
-		"a record that it saw in use":     {voter(free, deleted), false, true},
+		"a record that it saw in use":     {voter(free, deleted, after(afterDeletion)), false, true},
 		"a notice":                        {voter(free, noticed), false, false},
 		"an expired notice":               {voter(free, noticed, after(w+10*sec)), false, true},
 		"Peers":                           {voter(free, noRecord, peers), false, false},
@@ -119,3 +119,7 @@ func TestANoticeLooksLikeADeletionToThoseWhoSawTheRecord(t *testing.T) {
 		}
 	}
 }
+
+// afterDeletion is how long a process waits if the record that it has seen in use is deleted: for
+// the lease, the locks, and two heartbeats of a leader.
+const afterDeletion = w + 10*sec + w/4

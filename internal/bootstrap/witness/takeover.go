@@ -116,10 +116,14 @@ func (f Facts) recordNeedsReform() bool {
 func (f Facts) leaseExpiry() time.Time {
 	s := f.Seen
 	switch {
-	case s.IsNotice():
+	case s.IsNotice() && (!s.Challenged || f.ReformConfirmed):
 		return f.NoticeEnd()
 	case s.NeverExisted() || s.HasEnded():
 		return s.UnchangedSince
+	// Another cluster with a longer timeout may have replaced the one that we last saw. If that one
+	// still has a leader, it goes first, because it has lost no state.
+	case s.IsMissing():
+		return later(f.RecreationAt().Add(2*HeartbeatInterval(s.Timeout)), f.waitingSince().Add(s.Timeout))
 	}
 	return f.waitingSince().Add(s.Timeout)
 }

@@ -26,6 +26,8 @@ type Listing struct {
 	// not its process is running. An address qualifies if it is the only IPv4 or the only IPv6 result
 	// for a Peers entry other than an SRV name.
 	Fixed map[string]bool
+	// Named maps each DNS name in Peers, as host:port, to its addresses.
+	Named map[string][]string
 	// Literal contains the addresses that appear verbatim in Peers. They need no lookup, so they can't
 	// be stale.
 	Literal map[string]bool
@@ -53,9 +55,11 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 	peers := func(ctx context.Context) (l Listing, err error) {
 		r, err := static.resolve(ctx, configured)
 		l = Listing{Addrs: flatten(r.found), Fixed: fixedAmong(configured, r.found), FromFailedLookup: setOf(r.cached), Unknown: r.unknown, Gaps: r.gaps}
-		l.Literal = make(map[string]bool)
+		l.Literal, l.Named = make(map[string]bool), make(map[string][]string)
 		for i, addrs := range r.found {
-			if !IsName(configured[i]) && len(addrs) > 0 {
+			if IsName(configured[i]) {
+				l.Named[configured[i]] = flatten(r.found[i : i+1])
+			} else if len(addrs) > 0 {
 				l.Literal[addrs[0].String()] = true
 			}
 		}
