@@ -16,7 +16,8 @@ func TestLongRejectedRunFailsSoon(t *testing.T) {
 	for setting, want := range map[string]string{
 		"DISTLOCK_GROUP=other": "Group", "DISTLOCK_SECRET=" + strings.Repeat("x", 32): "Secret", "DISTLOCK_SECRET=": "Secret",
 	} {
-		t.Run(setting, func(t *testing.T) {
+		// The name becomes part of a path.
+		t.Run(strings.TrimPrefix(setting, "DISTLOCK_"), func(t *testing.T) {
 			m := newMachine(t)
 			m.env = append(m.env, setting)
 			began := time.Now()

@@ -26,7 +26,7 @@ const module = "github.com/godistlock/distlock"
 
 // knownPackages lists the packages that a block may use without an import.
 var knownPackages = []string{
-	"context", "database/sql", "errors", "fmt", "log", "log/slog", "net/http", "os", "os/signal", "syscall",
+	"context", "crypto/rand", "database/sql", "errors", "fmt", "log", "log/slog", "net/http", "os", "os/signal", "syscall",
 	"testing", "testing/synctest", "time",
 	module, module + "/distlocktest", module + "/contrib/distlockotel", module + "/contrib/distlockprom",
 	module + "/contrib/kubewitness/incluster", "github.com/prometheus/client_golang/prometheus",

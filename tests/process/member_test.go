@@ -184,7 +184,9 @@ func (p *process) join(ctx context.Context, cfg config) error {
 		settings.Witness = cfg.Witness
 		settings.WitnessTimeout = 3 * waitTimeout // so a test fails if a takeover waits for it
 	}
-	c, err := testhook.Join(ctx, settings, testhook.Machine())
+	env := testhook.Machine()
+	env.Hooks.AcceptsLongLocks = true // in a namespace too, as on loopback
+	c, err := testhook.Join(ctx, settings, env)
 	if err != nil {
 		return err
 	}

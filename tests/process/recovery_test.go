@@ -51,7 +51,7 @@ func TestRestartInPlaceSavesTheWitnessTimeout(t *testing.T) {
 	f.environment = customLoopback{func(_ *member, cfg *config) {
 		cfg.Witness = witness
 		cfg.Peers = nil
-		cfg.Expect = 0
+		cfg.Expect = 1 // skips the wait of the first start
 	}}
 	f.start(f.members...)
 	f.load(updateLoad)

@@ -361,6 +361,8 @@ func (s *Swarm) Reform(r *world.Replica, gone ...string) bool {
 	case r.Config.DataDir != "" && !r.Config.NoVote && r.Present.Load() != nil:
 		// A process whose DataDir has never been used would reject the file.
 		s.reformed = true
+		// A process that has just started doesn't report anybody yet, and an empty file is ignored.
+		s.WaitFor(2*time.Second, func() bool { return len(gone)+len(reportedMissing(r)) > 0 })
 		err = writeReformFile(r, slices.Concat(gone, reportedMissing(r)))
 	default:
 		return false
