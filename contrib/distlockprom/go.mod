@@ -5,7 +5,7 @@ go 1.27.0
 toolchain go1.27.5
 
 require (
-	github.com/godistlock/distlock v0.0.0-20270108180113-a268eb767b70
+	github.com/godistlock/distlock v0.0.0-20270108203047-cdbf4395e9f7
 	github.com/prometheus/client_golang v1.25.0
 )
 

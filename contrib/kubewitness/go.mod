@@ -5,7 +5,7 @@ go 1.27.0
 toolchain go1.27.5
 
 require (
-	github.com/godistlock/distlock v0.0.0-20270108180113-a268eb767b70
+	github.com/godistlock/distlock v0.0.0-20270108203047-cdbf4395e9f7
 	k8s.io/api v0.38.0
 	k8s.io/apimachinery v0.38.0
 	k8s.io/client-go v0.38.0

@@ -4,7 +4,7 @@ go 1.27.0
 
 toolchain go1.27.5
 
-require github.com/godistlock/distlock v0.0.0-20270108180113-a268eb767b70
+require github.com/godistlock/distlock v0.0.0-20270108203047-cdbf4395e9f7
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
