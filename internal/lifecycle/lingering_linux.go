@@ -19,6 +19,7 @@ func (l lingering) socketName() string {
 // acquire returns the resources that show the mark: a socket for the port, and a shared lock on the
 // DataDir itself.
 func (l lingering) acquire() (held []io.Closer) {
+	//nolint:forbidigo // this is no port: it only reserves a name, and nothing reads from it
 	if socket, err := net.ListenPacket("unixgram", l.socketName()); err == nil {
 		held = append(held, socket)
 	}
@@ -31,6 +32,7 @@ func (l lingering) acquire() (held []io.Closer) {
 // isAbsent reports whether no process has the mark. A process that can't tell reports false,
 // because its predecessor may have failed to set the mark in the same way.
 func (l lingering) isAbsent() bool {
+	//nolint:forbidigo // this only looks the name up, and sends nothing
 	socket, err := net.Dial("unixgram", l.socketName())
 	if err == nil {
 		_ = socket.Close() // nothing was sent
