@@ -22,12 +22,20 @@ func TestAPI(t *testing.T) {
 				continue
 			}
 			for _, change := range apidiff.Changes(pkg, today[name]).Changes {
-				if !change.Compatible {
+				if !change.Compatible && !isAnnounced(pkg, change) {
 					t.Errorf("%s: %s", pkg.Name(), change.Message)
 				}
 			}
 		}
 	})
+}
+
+// isAnnounced reports whether change removes a name that the changelog lists under "Action needed".
+func isAnnounced(pkg *types.Package, change apidiff.Change) bool {
+	name, isRemoval := strings.CutSuffix(change.Message, ": removed")
+	_, actions, _ := strings.Cut(read(working.dir, "CHANGELOG.md"), "\n### Action needed\n")
+	actions, _, _ = strings.Cut(actions, "\n### ")
+	return isRemoval && strings.Contains(actions, "`"+pkg.Name()+"."+name+"`")
 }
 
 // Adapters import internal packages of the library, and users can update the library alone. The

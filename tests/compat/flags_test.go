@@ -31,7 +31,7 @@ var (
 	variable     = regexp.MustCompile(`\b(DISTLOCK|SHOP)_[A-Z_]+`)
 	// converterUsage matches the line that has the converter's only flag and its arguments.
 	converterUsage = regexp.MustCompile(`(?m)^usage: distlock-convert (.+)`)
-	getenv         = regexp.MustCompile(`os\.Getenv\("(\w+)"\)`)
+	getenv         = regexp.MustCompile(`(?:os\.Getenv|matches)\("(\w+)"\)`)
 )
 
 // withoutFlags is the example that has only environment variables. It would start in spite of -h.

@@ -144,9 +144,10 @@ func TestVirtualADetachedLockTakesTwoCommitsAndNoCall(t *testing.T) {
 					w.Succeeds(l.Extend(w.Until(time.Second), c.expiry))
 					o.Unlock(l)
 					times = append(times, time.Since(began))
-					time.Sleep(10 * time.Second)
+					time.Sleep(time.Second)
 				}
-				// Raft's heartbeats delay some commits, but a further call would delay all rounds.
+				// A commit in the background, as for a renewal, delays some rounds, but a further call would
+				// delay all rounds.
 				slices.Sort(times)
 				w.WantBetween("the median of four commits", times[len(times)/2], 8*rtt, 9*rtt-time.Millisecond)
 			})
