@@ -266,10 +266,12 @@ func TestVirtualOnlyLongCallsWaitOutAnOldRecordsBoundUntilReform(t *testing.T) {
 			m.Start()
 			o.awaitGrants(m)
 			o.Unlock(o.lock(m, "short", distlock.Detached(shortExpiry)))
+			o.wantFinding(m, "detached-wait", diagnose.Info)
 			if _, err := m.Cluster().Lock(o.Until(time.Minute), "k", distlock.Detached(time.Hour)); err == nil {
 				o.Fatalf("a reserved key was granted: the previous cluster may have left it locked")
 			}
-			o.wantFinding(m, "detached-wait", diagnose.Info)
+			time.Sleep(10 * time.Second) // a process reports its timeouts every 5 s
+			o.wantFinding(m, "detached-wait", diagnose.Warn)
 			m.Crash()
 		}
 		m.Start()
