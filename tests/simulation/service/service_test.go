@@ -22,6 +22,8 @@ const (
 	longOutage  = time.Minute     // only Kubernetes does
 	// rest separates the events. It is enough for Kubernetes to return to its long WitnessTimeout.
 	rest = 3 * time.Minute
+	// firstStart covers the wait at an empty witness, which is longest on Kubernetes without Peers.
+	firstStart = 4 * time.Minute
 )
 
 // cost is how long a free key may be unavailable.
@@ -74,6 +76,7 @@ func TestVirtualAnOrdinaryService(t *testing.T) {
 			world.Run(t, 5, func(w *world.World) {
 				f := startFleet(w, s)
 				defer f.stopAll()
+				f.awaitReady(firstStart, f.processes...)
 				time.Sleep(rest)
 				f.takeOutages() // the first start has a wait of its own
 				events := eventsOf(s)

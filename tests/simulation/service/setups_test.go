@@ -71,9 +71,11 @@ func (f *fleet) shutDown(p *process) {
 	f.exited.add(p.Config.Name)
 }
 
-// awaitReady blocks until p passes its readiness probe, as an orchestrator does in a rollout.
-func (f *fleet) awaitReady(p *process) {
-	f.Within(2*time.Minute, p.id+" is ready", func() bool { code, _ := p.Ready(); return code == 200 })
+// awaitReady blocks until each process passes its readiness probe, as an orchestrator does.
+func (f *fleet) awaitReady(limit time.Duration, processes ...*process) {
+	for _, p := range processes {
+		f.Within(limit, p.id+" is ready", func() bool { code, _ := p.Ready(); return code == 200 })
+	}
 }
 
 // rollOut replaces the processes one at a time. A new pod starts before the old one stops.
@@ -83,7 +85,7 @@ func (f *fleet) rollOut() {
 			f.shutDown(old)
 		}
 		f.processes[slot] = f.start(slot)
-		f.awaitReady(f.processes[slot])
+		f.awaitReady(2*time.Minute, f.processes[slot])
 		if f.hasWitness {
 			f.shutDown(old)
 		}
