@@ -48,6 +48,9 @@ func (d *departure) EndCleanly(ctx context.Context) {
 		if view == nil {
 			return
 		}
+		if d.cleanEnd.Load() != nil {
+			return // another member asked us first, and WriteLast finishes the record if need be
+		}
 		c := clusterOf(view)
 		leaderRecordsIt := c.Ended && d.node.Term() == nil
 		hasNews := c.MayEndCleanly() || c.MayRecordStop()

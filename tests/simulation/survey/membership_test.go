@@ -84,15 +84,41 @@ func TestVirtualSurveyOfVoters(t *testing.T) {
 // to each other.
 func TestVirtualSurveyOfAFullStop(t *testing.T) {
 	withFleet(t, 6, func(f *fleet) {
-		took := f.roundTrips(func() error {
-			return together(len(f.Members), func(i int) error {
-				world.SleepUpTo(f.RandFor(i, 0), 10*roundTrip)
-				return f.Members[i].Leave(f.ctx)
+		f.stopAll("Leave of all six processes at once", func(i int) {
+			world.SleepUpTo(f.RandFor(i, 0), 10*roundTrip)
+		})
+	})
+}
+
+// The next leader terminates the cluster for the other processes, while its own Leave is still
+// waiting. It must not then look for a leader. Whether it notices the termination first depends on
+// when the stop begins.
+func TestVirtualSurveyOfAFullStopThatTheLeaderBegins(t *testing.T) {
+	for start := time.Duration(0); start < time.Second; start += 115 * time.Millisecond {
+		t.Run(start.String(), func(t *testing.T) {
+			withFleet(t, 3, func(f *fleet) {
+				time.Sleep(start)
+				leader := f.Leader()
+				f.stopAll("Leave of all three, the leader first", func(i int) {
+					if f.Members[i] != leader {
+						time.Sleep(20 * roundTrip)
+					}
+				})
 			})
 		})
-		f.report("Leave of all six processes at once", took, fullStopTrips)
-		if record := f.ReadRecord(f.witness); !record.HasEnded() {
-			f.Errorf("the record is %+v, want a clean shutdown", record)
-		}
+	}
+}
+
+// stopAll measures how long all members take to leave. Each first calls delay with its index.
+func (f *fleet) stopAll(what string, delay func(i int)) {
+	took := f.roundTrips(func() error {
+		return together(len(f.Members), func(i int) error {
+			delay(i)
+			return f.Members[i].Leave(f.ctx)
+		})
 	})
+	f.report(what, took, fullStopTrips)
+	if record := f.ReadRecord(f.witness); !record.HasEnded() {
+		f.Errorf("the record is %+v, want a clean shutdown", record)
+	}
 }
