@@ -2,8 +2,10 @@ package simulation_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -98,4 +100,23 @@ func TestVirtualAWorkerWithoutTheWitnessStaysTheOnlyHolder(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The termination is already committed when the first write fails, so only the record is missing.
+func TestVirtualACleanShutdownOutlastsAFewFailedWrites(t *testing.T) {
+	world.Run(t, 1, func(w *world.World) {
+		var failures atomic.Int64
+		o := startOutlasting(w, 1, delayedWitness{world.NewTable(), func(_ context.Context, isSwap bool) error {
+			if isSwap && failures.Add(-1) >= 0 {
+				return errors.New("connection reset")
+			}
+			return nil
+		}})
+		time.Sleep(100 * time.Millisecond) // between two checks for a terminated cluster
+		failures.Store(3)
+		o.LeaveInTurn(o.all...)
+		if r := o.ReadRecord(o.store); !r.HasEnded() {
+			o.Errorf("the record is %+v, want a clean shutdown", r)
+		}
+	})
 }

@@ -48,16 +48,13 @@ func (d *departure) EndCleanly(ctx context.Context) {
 		if view == nil {
 			return
 		}
-		if d.cleanEnd.Load() != nil {
-			return // another member asked us first, and WriteLast finishes the record if need be
-		}
 		c := clusterOf(view)
 		leaderRecordsIt := c.Ended && d.node.Term() == nil
 		hasNews := c.MayEndCleanly() || c.MayRecordStop()
 		if !hasNews || leaderRecordsIt {
 			return
 		}
-		if _, err := d.node.AskLeader(ctx, wire.CallEnd, nil); err == nil {
+		if d.tryToEnd(ctx) == nil {
 			return
 		}
 		// The leader may have recorded the shutdown and exited before we applied its last entry.
@@ -68,6 +65,16 @@ func (d *departure) EndCleanly(ctx context.Context) {
 			return // ctx is done, or the node is shutting down
 		}
 	}
+}
+
+// tryToEnd makes one attempt for EndCleanly. A process that has terminated the cluster itself only
+// has the record left to write. Its term ends with the cluster, so it would find no leader to ask.
+func (d *departure) tryToEnd(ctx context.Context) error {
+	if d.cleanEnd.Load() != nil {
+		return d.record.withCallLock(ctx, func() error { return d.recordEnd(ctx) })
+	}
+	_, err := d.node.AskLeader(ctx, wire.CallEnd, nil)
+	return err
 }
 
 // endingCluster is like clusterOf, but also sets HoldsLocks if any session holds a lock. A detached
