@@ -68,7 +68,7 @@ func (d *departure) EndCleanly(ctx context.Context) {
 }
 
 // tryToEnd makes one attempt for EndCleanly. A process that has terminated the cluster itself only
-// has the record left to write. Its term ends with the cluster, so it would find no leader to ask.
+// has the record left to write. Its term may be over already, and then there is no leader to ask.
 func (d *departure) tryToEnd(ctx context.Context) error {
 	if d.cleanEnd.Load() != nil {
 		return d.record.withCallLock(ctx, func() error { return d.recordEnd(ctx) })

@@ -92,7 +92,7 @@ func TestVirtualSurveyOfAFullStop(t *testing.T) {
 
 // The next leader terminates the cluster for the other processes, while its own Leave is still
 // waiting. It must not then look for a leader. Whether it notices the termination first depends on
-// when the stop begins.
+// when the stop begins. The step isn't a multiple of the 100 ms timers, so that their phase varies.
 func TestVirtualSurveyOfAFullStopThatTheLeaderBegins(t *testing.T) {
 	for start := time.Duration(0); start < time.Second; start += 115 * time.Millisecond {
 		t.Run(start.String(), func(t *testing.T) {
