@@ -275,6 +275,10 @@ var finders = map[string]string{
 	"bound-is-ignored":                  "TestVirtualOnlyLongCallsWaitOutAnOldRecordsBoundUntilReform",
 	"late-report-undoes-an-unlock":      "TestVirtualAnUnlockDuringTheOutageIsFinal/no_witness/0s",
 
+	"fences-follow-a-short-step":   "TestVirtualFencesIgnoreABriefJumpOfTheClock",
+	"clean-end-forgets-the-fences": "TestVirtualAWitnessRecordsACleanEnd/in_turn_false",
+	"reads-need-no-commit":         "TestVirtualADeposedLeaderConfirmsNoFence",
+
 	"hung-job-stays-green":        "TestVirtualJobsUnderFaults/faulty",
 	"takeover-resets-the-backoff": "TestVirtualJobsUnderFaults/faulty",
 

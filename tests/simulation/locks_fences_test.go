@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -164,5 +165,57 @@ func TestVirtualFencesRiseAlsoWithTheSecondLeader(t *testing.T) {
 		if l := w.Running()[0].Lock("k"); l.Fence() < least {
 			w.Errorf("fence %d, want at least %d", l.Fence(), least)
 		}
+	})
+}
+
+// The wall clocks are a day ahead for a few minutes. If the fences followed them, the next cluster,
+// which has no record of its predecessor, would start below them.
+func TestVirtualFencesIgnoreABriefJumpOfTheClock(t *testing.T) {
+	world.Run(t, 2, func(w *world.World) {
+		var ahead atomic.Int64
+		w.Add(3, world.Restarts, func(m *world.Member) {
+			m.Hooks.Wall = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+		})
+		w.StartVoters(3)
+		ahead.Store(int64(24 * time.Hour))
+		time.Sleep(3 * time.Minute)
+		during := w.Members[0].Lock("k")
+		ahead.Store(0)
+		for _, m := range w.Members {
+			m.Crash()
+		}
+		w.Start()
+		if after := w.Members[0].Lock("k"); after.Fence() <= during.Fence() {
+			w.Errorf("fence not above the previous cluster's: got %d after %d", after.Fence(), during.Fence())
+		}
+	})
+}
+
+// The leader is partitioned, and is replaced before it notices. Its state still shows a lock that
+// has since been released, so it must not answer from that state.
+func TestVirtualADeposedLeaderConfirmsNoFence(t *testing.T) {
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		deposed := w.Leader()
+		successor := w.Others(deposed)[0]
+		call := w.History.BeginCall()
+		lock := successor.Lock("k")
+		hold := w.History.Granted(successor.Index, call, lock)
+		time.Sleep(time.Second) // every log has the grant
+
+		w.Net.Isolate(deposed.IP)
+		successor.Campaign()
+		w.History.Releasing(hold)
+		w.History.Released(hold, lock.Unlock(w.Until(time.Second)))
+		if status := deposed.Cluster().Status(); status.Leader != status.Name {
+			w.Fatalf("the old leader has already stepped down, so the scenario shows nothing")
+		}
+
+		call = w.History.BeginCall()
+		if deposed.Cluster().CheckFence(w.Until(time.Second), "k", lock.Fence()) == nil {
+			w.History.Read(call, "k", lock.Fence())
+		}
+		w.History.Check()
 	})
 }

@@ -212,7 +212,7 @@ func TestVirtualAWitnessRecordsACleanEnd(t *testing.T) {
 					w.Errorf("the record is %+v after fence %d", r, old)
 				}
 				if least, _ := w.run(time.Second, w.pods(2, dayBehind)...); least <= old {
-					w.Errorf("fence %d follows %d", least, old)
+					w.Errorf("fence not above the previous cluster's: got %d after %d", least, old)
 				}
 				w.wantTakeovers(0)
 			})
