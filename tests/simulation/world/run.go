@@ -38,6 +38,10 @@ func RunSeeds(t *testing.T, seeds []uint64, f func(w *World)) {
 // is measured in real time, because virtual time stops while a goroutine waits for a mutex.
 const StuckAfter = 4 * time.Minute
 
+// raceSlowdown extends the limits on real time under the race detector, which makes the same run
+// many times slower.
+const raceSlowdown = 5
+
 // InBubble runs f once with the given seed, in a new synctest bubble. Most tests use [Run] instead.
 func InBubble(t *testing.T, seed uint64, f func(w *World)) {
 	t.Helper()
@@ -47,6 +51,9 @@ func InBubble(t *testing.T, seed uint64, f func(w *World)) {
 // InBubbleFor is InBubble with a custom limit on real time.
 func InBubbleFor(t *testing.T, seed uint64, limit time.Duration, f func(w *World)) {
 	t.Helper()
+	if fixture.Race {
+		limit *= raceSlowdown
+	}
 	run := replay.Begin(t)
 	var w *World
 	var simulated time.Duration
