@@ -6,8 +6,9 @@ import "fmt"
 //
 //	 8  v1.0.0-rc.4 to v1.0.0-rc.7
 //	 9  v1.0.0-rc.8, which handles CallRestate, CallTerms and CallRecord
-//	10  handles CallGiveUpLocks and CallBatch, and adds fields to those three calls and ExtendReply
-const Revision = 10
+//	10  v1.0.0-rc.9, which handles CallGiveUpLocks and CallBatch
+//	11  adds Restored.Value
+const Revision = 11
 
 // PagesRevision is the first Revision that stores long locks in pages.
 const PagesRevision = 10

@@ -14,7 +14,7 @@ import (
 // This file writes and opens the stored data of detached locks that outlast their cluster.
 
 // writeRestoredLocks kills an in-memory cluster that has a stock. A voter with a DataDir takes over
-// and restores the stock, which raises the format of its log to 4.
+// and restores the stock.
 func writeRestoredLocks(t *testing.T, release *tree, dir string) *stock {
 	w := serveWitness(t)
 	first := newMembersAt(t, "memory-", storedMemory, setup{ttl: updateTTL, witness: w})[0]
@@ -72,7 +72,53 @@ func restoreDetachedLocks(t *testing.T, release *tree) {
 
 // withYoungLocks dates the detached locks in a record to now, because they expire by the clock.
 func withYoungLocks(record string) string {
+	record = regexp.MustCompile(`"date":\d+`).ReplaceAllString(record, fmt.Sprint(`"date":`, time.Now().UnixMilli()))
 	return regexp.MustCompile(`"until":\d+`).ReplaceAllString(record, fmt.Sprint(`"until":`, time.Now().Unix()))
+}
+
+// pagedLocks is the number of locks in record-paged.json and its pages.
+const pagedLocks = 150
+
+// writePagedLocks kills an in-memory cluster that has several pages of locks. The cooldown is
+// stored as held, because it only begins when its session expires.
+func writePagedLocks(t *testing.T, release *tree, dir string) (locks []grant) {
+	w := serveWitness(t)
+	m := newMembersAt(t, "memory-", storedMemory, setup{ttl: updateTTL, witness: w})[0]
+	start(t, release, m)
+	for i := range pagedLocks {
+		locks = append(locks, m.lock(fmt.Sprint("detached=1h&key=paged/", i)))
+	}
+	m.lock("cooldown=1h&key=paged/cooling")
+	m.call("release", m.lock("detached=1h&key=paged/released").query(), nil)
+	m.kill()
+	write(t, filepath.Join(dir, "record-paged.json"), string(w.load()))
+	for number := 1; number <= w.record().Detached.Pages; number++ {
+		write(t, filepath.Join(dir, fmt.Sprintf("page-%d.json", number)), string(w.loadAs(pageName(number))))
+	}
+	return locks
+}
+
+func pageName(number int) string { return fmt.Sprint("distlock.locks-", number) }
+
+// restorePagedLocks takes over from the last heartbeat of a cluster that had pages.
+func restorePagedLocks(t *testing.T, release *tree) {
+	var want told
+	decode(t, read(release.stored("told.json")), &want)
+	w := serveWitness(t)
+	pages := w.put(withYoungLocks(read(release.stored("record-paged.json")))).Detached.Pages
+	if pages < 2 || len(want.InPages) != pagedLocks {
+		t.Fatalf("the release has stored %d locks in %d pages, want %d in several", len(want.InPages), pages, pagedLocks)
+	}
+	for number := 1; number <= pages; number++ {
+		w.putAs(pageName(number), read(release.stored(fmt.Sprintf("page-%d.json", number))))
+	}
+	m := startCluster(t, working, 1, setup{ttl: updateTTL, witness: w})[0]
+	m.lock("key=paged/released")
+	m.wantHeld("paged/cooling")
+	for i, lock := range want.InPages {
+		m.wantHeld(fmt.Sprint("paged/", i))
+		m.call("release", lock.query(), nil)
+	}
 }
 
 // openRestoredLocks resumes the cluster that has restored the locks, from its log and from its

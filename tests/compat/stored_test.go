@@ -27,9 +27,12 @@ import (
 //	                     from v1.0.0-rc.3 on
 //	record-detached.json the last heartbeat of a killed cluster in memory, which names its detached
 //	                     locks; this and the next two from v1.0.0-rc.8 on
-//	restored.tar.gz      two copies of the voter that has restored those locks, in log format 4, each
-//	                     with its record: "log" has no snapshot, and "snapshot" has the locks in one
+//	restored.tar.gz      two copies of the voter that has restored those locks, each with its
+//	                     record: "log" has no snapshot, and "snapshot" has the locks in one
 //	record-notice.json   a notice
+//	record-paged.json    the last heartbeat of a killed cluster with too many locks for the record;
+//	                     this and the next from v1.0.0-rc.9 on
+//	page-N.json          its pages
 //	told.json            what the release has told its callers
 //	fences.json          the contents of each store after the release has stored fences in it
 //
@@ -55,7 +58,8 @@ type told struct {
 
 	Ended []string // keys whose locks Extend has ended; from v0.4.0 on
 
-	InRecord *stock // in record-detached.json and restored.tar.gz
+	InRecord *stock  // in record-detached.json and restored.tar.gz
+	InPages  []grant // in record-paged.json and its pages, by the number in their keys
 }
 
 // TestStoredData builds no release. The subtests of one kind run one at a time, because they have
@@ -84,6 +88,7 @@ func TestStoredData(t *testing.T) {
 	check("crash counts", restoreCrashCounts, since("05b1761d"))
 	check("detached locks", restoreDetachedLocks, (*tree).restoresLocks)
 	check("restored locks", openRestoredLocks, (*tree).restoresLocks)
+	check("pages", restorePagedLocks, (*tree).writesPages)
 	check("notice", waitOutStoredNotice, (*tree).writesNotices)
 	check("records", decodeRecords, (*tree).hasWitness)
 	for kind := range stores {
@@ -275,6 +280,9 @@ func writeClusters(t *testing.T, release *tree, dir string) {
 	all.SavedJobs, all.SavedRetry = writeCleanEnd(t, release, dir)
 	if release.restoresLocks() {
 		all.InRecord = writeRestoredLocks(t, release, dir)
+	}
+	if release.writesPages() {
+		all.InPages = writePagedLocks(t, release, dir)
 	}
 	if release.writesNotices() {
 		writeNotice(t, release, dir)

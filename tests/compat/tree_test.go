@@ -147,6 +147,9 @@ func (tr *tree) restoresLocks() bool { return tr.isAtLeast("f28536ae") }
 // writesNotices reports whether the tree writes a notice if the witness record goes missing.
 func (tr *tree) writesNotices() bool { return tr.isAtLeast("f28536ae") }
 
+// writesPages reports whether the tree stores long locks in pages.
+func (tr *tree) writesPages() bool { return tr.isAtLeast("21427dce") }
+
 // prunes reports whether the tree has SQLGuard.Prune.
 func (tr *tree) prunes() bool { return tr.isAtLeast("0dc3aab") }
 

@@ -63,12 +63,19 @@ type record struct {
 	Durable                     bool
 	Complete, Released, Stopped bool  // 4798e0a writes none of them
 	MissedAt                    int64 // only in a notice
+	Detached                    struct{ Pages int }
 }
 
 // load returns the text of the stored record, or nothing if there is none.
 func (w *witness) load() []byte {
 	w.t.Helper()
-	data, _, err := w.store.Load(w.t.Context(), "distlock")
+	return w.loadAs("distlock")
+}
+
+// loadAs is load for the record or page with the given name.
+func (w *witness) loadAs(name string) []byte {
+	w.t.Helper()
+	data, _, err := w.store.Load(w.t.Context(), name)
 	if err != nil {
 		w.t.Fatal(err)
 	}
