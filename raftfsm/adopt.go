@@ -6,8 +6,8 @@ import "github.com/godistlock/distlock/internal/wire"
 // held throughout.
 //
 // Invariant: each adopter gets a new token. The previous holder may only be paused, and a guard
-// can't tell two holders of one token apart. Before StandInVersion, the token stays, because
-// replicas of v1.0.0-rc.8 must reach the same state.
+// can't tell two holders of one token apart. Entries before StandInVersion keep the token,
+// because a stored log must replay to the state that it had.
 //
 // The handle stays valid, although it contains the original token. A grant that no longer has that
 // token is renumbered, as is a stand-in (restore.go). Its origin then consists of a pseudo-session

@@ -62,7 +62,7 @@ func TestAnAdoptedLockAndItsCooldownKeepTheirID(t *testing.T) {
 	}
 }
 
-// A replica of v1.0.0-rc.8 must reach the same state.
+// A stored log of format 4 must replay to the state that it had.
 func TestAnAdopterKeepsTheTokenInFormat4(t *testing.T) {
 	f, apply, h := withGrant(RestoreVersion, wire.Exclusive)
 	if o := outcomeOf(apply(opsOf(2, byHandleOp(wire.OpAdopt, 2, h)), opsOf(1, confirmOp(1))), 2); o.Kind != wire.OutAdopted || o.Fence != h.Fence {

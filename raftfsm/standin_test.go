@@ -74,7 +74,7 @@ func TestAStandInKeepsItsHolderAndStart(t *testing.T) {
 	}
 }
 
-// A replica of v1.0.0-rc.8 must reach the same state.
+// A stored log of format 4 must replay to the state that it had.
 func TestFormat4HasNoneOfTheAdditions(t *testing.T) {
 	f, apply := inGracePeriodOf(RestoreVersion, 1)
 	l := report("k", wire.Exclusive, 7, 90)

@@ -9,11 +9,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/godistlock/distlock/internal/dashboard"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
-	"github.com/godistlock/distlock/internal/wire"
 )
 
 func TestCommands(t *testing.T) { synctest.Test(t, testCommands) }
@@ -84,14 +82,12 @@ func TestTopFailsUnlessLocksAreGranted(t *testing.T) {
 func testTopFailsUnlessLocksAreGranted(t *testing.T) {
 	proven := diagnose.Overview{Proven: true}
 	for name, v := range map[string]diagnose.Facts{
-		"granted":                  {Overview: proven},
-		"granted, with a warning":  {Overview: proven, Rejected: "a peer"},
-		"no leader":                {Rejected: "Locks are granted"},
-		"grace period":             {Overview: proven, Grace: true},
-		"granted, with a wait":     {Overview: proven, DetachedWait: time.Hour},
-		"calls time out in a wait": {Overview: proven, DetachedWait: time.Hour, Reports: &diagnose.Reports{Minute: wire.CallStats{NoResponse: 1}}},
-		"no session":               {Overview: proven, NoSession: true},
-		"two clusters":             {Overview: proven, Conflicts: []string{"a"}},
+		"granted":                 {Overview: proven},
+		"granted, with a warning": {Overview: proven, Rejected: "a peer"},
+		"no leader":               {Rejected: "Locks are granted"},
+		"grace period":            {Overview: proven, Grace: true},
+		"no session":              {Overview: proven, NoSession: true},
+		"two clusters":            {Overview: proven, Conflicts: []string{"a"}},
 	} {
 		host := serveOnly(t, &dashboard.Handler{Open: true, Overview: func(context.Context) diagnose.Overview { return diagnose.Diagnose(v) }})
 		if err := run([]string{"top", "http://" + host}, nil, io.Discard); (err == nil) != strings.HasPrefix(name, "granted") {

@@ -44,8 +44,7 @@ func (c *call) top() error {
 func granting(o overview) error {
 	blocks := func(f diagnose.Finding) bool {
 		isFull := f.ID == "memory" && f.Level == diagnose.Bad
-		holdsUpCalls := f.ID == "detached-wait" && f.Level != diagnose.Info
-		return isFull || holdsUpCalls || f.ID == "grace-period" || f.ID == "missing-page" || f.ID == "no-session" || f.ID == "two-clusters"
+		return isFull || f.ID == "grace-period" || f.ID == "missing-page" || f.ID == "no-session" || f.ID == "two-clusters"
 	}
 	err := errors.New("the dashboard reports: " + wire.Printable(o.Verdict.Text))
 	switch {

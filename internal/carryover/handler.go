@@ -10,7 +10,6 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/raftfsm"
 )
 
 // A Handler answers the calls of Callers and Survivors while this process is the leader. It has no
@@ -47,9 +46,6 @@ func (h *Handler) HandleTerms(term *leader.Term, body []byte) ([]byte, error) {
 		return nil, err
 	}
 	terms := wire.Terms{Retention: h.retention(term)}
-	if terms.Bound, err = h.witness.Bound(term); err != nil {
-		return nil, err
-	}
 	if terms.Retention == wire.InWitness && h.witness.IsConfigured() {
 		terms.WitnessFails = h.witness.KeeperOf(term).Failure() != nil
 	}
@@ -92,12 +88,6 @@ func (h *Handler) HandleRestate(ctx context.Context, term *leader.Term, body []b
 	}
 	if isListed && !call.IsFinal { // the survivor may not know that a lock has ended
 		call.Locks = slices.DeleteFunc(call.Locks, isLong)
-	}
-	// A witness lets a cluster start without the earlier voters. Only a whole record then shows that
-	// no process of v1.0.0-rc.8 is about to return.
-	expectsOldMember := h.witness.HasOldMember() || h.witness.IsConfigured() && !isListed
-	if len(call.Locks) > 0 && term.View().InGracePeriod() && !expectsOldMember {
-		term.TryFormat(raftfsm.StandInVersion)
 	}
 	if err := term.Restate(ctx, call); err != nil {
 		return nil, err

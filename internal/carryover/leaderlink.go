@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/wire"
 )
 
 // A leaderLink makes calls to the leader that this process's session is linked to.
@@ -23,10 +22,4 @@ func (k leaderLink) ask(ctx context.Context, kind uint8, body []byte) ([]byte, e
 		return nil, peers.ErrNoLink
 	}
 	return conn.Call(ctx, kind, body)
-}
-
-// hasOldLeader reports whether the session's link leads to a release that stores no pages.
-func (k leaderLink) hasOldLeader() bool {
-	conn := k.peers.LeaderConn()
-	return !k.host.IsLeader() && conn != nil && conn.PeerRevision() < wire.PagesRevision
 }

@@ -27,7 +27,7 @@ type report struct {
 // would never end if one that takes longer than its connection lasts started over each time.
 func (k leaderLink) restate(ctx context.Context, r *report, timeout time.Duration) (wire.RestateReply, error) {
 	call := wire.RestateCall{Report: rand.Uint64(), IsFinal: r.isFinal}
-	for count, limit := min(len(r.locks), wire.MaxRestored), timeout; ; count, limit = k.nextPart(r.locks), timeout+base.TaskTimeout {
+	for count, limit := min(len(r.locks), wire.MaxRestored), timeout; ; count, limit = nextPart(r.locks), timeout+base.TaskTimeout {
 		call.Locks, call.HasMore = wire.Remaining(r.locks[:count], time.Since(r.date)), count < len(r.locks)
 		reply, err := k.restatePart(ctx, call, limit)
 		if err != nil {
@@ -44,12 +44,8 @@ func (k leaderLink) restate(ctx context.Context, r *report, timeout time.Duratio
 }
 
 // nextPart returns how many of locks fit in one call.
-func (k leaderLink) nextPart(locks []wire.Restored) (count int) {
-	limit := wire.MaxRestated
-	if k.hasOldLeader() {
-		limit = wire.MaxRestored
-	}
-	for size := 0; count < min(len(locks), limit) && size < maxRestateBytes; count++ {
+func nextPart(locks []wire.Restored) (count int) {
+	for size := 0; count < min(len(locks), wire.MaxRestated) && size < maxRestateBytes; count++ {
 		size += locks[count].Size()
 	}
 	return count

@@ -208,7 +208,7 @@ function findings() {
 // remedy offers the action that a finding recommends.
 function remedy({ id, key, fence }) {
   const k = view.waiting.find(k => k.key === key && k.holders[0]?.fence === fence);
-  const confirm = view.gone?.[0] === 'unknown-holders' ? ['missing-page', 'detached-wait'].includes(id) && askGiveUp : id === 'gone' && askReform;
+  const confirm = view.gone?.[0] === 'unknown-holders' ? id === 'missing-page' && askGiveUp : id === 'gone' && askReform;
   return confirm ? offer(view.can_reform, button('action bad', 'Reform…', confirm))
     : k && fence && offer(view.can_operate, button('action bad', 'Force-unlock…', () => askForce(k, k.holders[0])));
 }

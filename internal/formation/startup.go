@@ -88,7 +88,7 @@ func (s *Startup) decide(facts rules.Startup) rules.StartupVerdict {
 func (s *Startup) gather() (rules.Startup, record.ObservedRecord) {
 	facts := rules.Startup{HasLeader: s.Peers.EverConnected() && s.contact.LeaderLostAt().IsZero()}
 	grace := s.grace.Status()
-	facts.AwaitsGraceEnd, facts.LacksPage = grace.End.After(time.Now()), grace.LacksPage
+	facts.AwaitsGraceEnd, facts.HasUnknownLocks = grace.End.After(time.Now()), grace.HasUnknownLocks
 	if !s.witness.IsConfigured() {
 		return facts, record.ObservedRecord{}
 	}

@@ -111,7 +111,7 @@ const (
 	flagOmitsSelf
 	flagWitness
 	flagWitnessDown
-	_ // retired, but v1.0.0-rc.8 still sets it
+	_ // retired
 	flagUnverified
 	flagOverdue // the last flag that fits; higher bits hold Zone and Machine
 )

@@ -1,11 +1,6 @@
 package leader
 
-import (
-	"slices"
-
-	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/raftfsm"
-)
+import "github.com/godistlock/distlock/internal/wire"
 
 // The log format can never be downgraded, and a release that can't read it can no longer vote. A
 // term therefore writes wire.MinFormat, which every supported release reads, unless the log is in a
@@ -34,18 +29,6 @@ func (t *Term) TryFormat(format uint64) bool {
 		t.cfg.Logger.Info("the log has a new format, so a rollback to a release that cannot read it needs all processes stopped")
 	}
 	return t.Format() >= format
-}
-
-// prepareAdoptions upgrades the log format if one of ops is an adoption, so that the adopter gets a
-// new token. If a server can't follow, the adopter keeps the token, as that server's release does.
-// Refusing would break the application in the middle of a rolling update.
-//
-// Nothing can be adopted during the grace period, and older servers may yet return then.
-func (t *Term) prepareAdoptions(ops []wire.Op) {
-	isAdoption := func(o wire.Op) bool { return o.Kind == wire.OpAdopt }
-	if t.Format() < raftfsm.StandInVersion && slices.ContainsFunc(ops, isAdoption) && !t.View().InGracePeriod() {
-		t.TryFormat(raftfsm.StandInVersion)
-	}
 }
 
 // continueFormat makes the term write the format that the log is in, or wire.MinFormat if that is

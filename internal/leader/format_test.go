@@ -45,24 +45,8 @@ func TestTermContinuesTheFormatOfTheLog(t *testing.T) {
 // No server is known to read a later format here, as when one is missing from gossip.
 func TestRestoringLocksNeedsNoNewFormat(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		if _, term := newFakeCluster(t); !term.TryFormat(raftfsm.RestoreVersion) {
-			t.Errorf("the term writes format %d, want at least %d", term.Format(), raftfsm.RestoreVersion)
-		}
-	})
-}
-
-func TestAnAdoptionRaisesTheFormatIfEveryServerReadsIt(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		_, term := newFakeCluster(t)
-		for _, c := range []struct {
-			kind        wire.OpKind
-			serversRead bool
-			want        uint64
-		}{{wire.OpAdopt, false, wire.MinFormat}, {wire.OpRelease, true, wire.MinFormat}, {wire.OpAdopt, true, raftfsm.StandInVersion}} {
-			term.cfg.ServersRead = func(*Term, uint64) bool { return c.serversRead }
-			if term.prepareAdoptions([]wire.Op{{Kind: c.kind}}); term.Format() != c.want {
-				t.Errorf("%+v: the term writes format %d", c, term.Format())
-			}
+		if _, term := newFakeCluster(t); !term.TryFormat(raftfsm.StandInVersion) {
+			t.Errorf("the term writes format %d, want at least %d", term.Format(), raftfsm.StandInVersion)
 		}
 	})
 }

@@ -34,8 +34,8 @@ func (t *Term) Restore(ctx context.Context, locks []wire.Restored) error {
 func (t *Term) Restate(ctx context.Context, call wire.RestateCall) error {
 	t.restorer.noteReport(call.Report, true)
 	defer t.restorer.noteReport(call.Report, call.HasMore)
-	if call.IsFinal && t.View().Open() && !t.View().InGracePeriod() {
-		return t.merge(ctx, call.Locks)
+	if call.IsFinal && t.View().Open() && !t.View().InGracePeriod() { // that cluster has run beside this one
+		return t.commitLocks(ctx, call.Locks, func(some []wire.Restored) raftfsm.Command { return raftfsm.Merge{Locks: some} })
 	}
 	return t.restore(ctx, call.Locks, restateSlack)
 }
@@ -53,24 +53,8 @@ func (t *Term) restore(ctx context.Context, locks []wire.Restored, slack time.Du
 	})
 }
 
-// merge commits stand-ins for the locks of a cluster that has run beside this one. They are lost
-// if a voter or standby runs v1.0.0-rc.8, which can't read that command.
-func (t *Term) merge(ctx context.Context, locks []wire.Restored) error {
-	if len(locks) > 0 && !t.TryFormat(raftfsm.StandInVersion) {
-		t.cfg.Logger.Warn("detached locks and cooldowns of the previous cluster are lost: finish the rolling update",
-			"locks", len(locks), "error", "a voter or standby runs a release that can't restore them")
-		return nil
-	}
-	return t.commitLocks(ctx, locks, func(some []wire.Restored) raftfsm.Command { return raftfsm.Merge{Locks: some} })
-}
-
 // commitLocks commits the given locks in as many commands as they need.
 func (t *Term) commitLocks(ctx context.Context, locks []wire.Restored, command func([]wire.Restored) raftfsm.Command) error {
-	if t.Format() < raftfsm.StandInVersion {
-		for i, l := range locks {
-			locks[i] = l.Undescribed()
-		}
-	}
 	for many := range slices.Chunk(locks, maxRestoring) {
 		var items []item
 		for some := range slices.Chunk(many, wire.MaxRestored) {

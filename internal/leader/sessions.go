@@ -40,7 +40,6 @@ func (t *Term) detach(id uint64, sink wire.Sink) {
 // the proposal's reply only to report that the session no longer exists. The outcomes of the
 // individual requests are sent by Deliver as each entry is applied.
 func (t *Term) submit(id uint64, ops []wire.Op, sink wire.Sink, q *clientQueue) {
-	t.prepareAdoptions(ops)
 	size := t.Replica.FSM.Size()
 	if kept, isFiltered := t.admission.admit(id, ops, sink, size); isFiltered {
 		t.batch.skip(q, len(ops)-len(kept))

@@ -46,12 +46,10 @@ type RaftRole struct {
 	Risk string
 }
 
-// IsChanging reports whether the leader plans to change the role. It relies on the Pending text
-// because v1.0.0-rc.8 sends no other indication.
+// IsChanging reports whether the leader plans to change the role.
 func (r RaftRole) IsChanging() bool { return r.Pending != "" }
 
-// HasRisk reports whether stopping another process could cost the cluster its quorum. It relies on
-// the Risk text because v1.0.0-rc.8 sends no other indication.
+// HasRisk reports whether stopping another process could cost the cluster its quorum.
 func (r RaftRole) HasRisk() bool { return r.Risk != "" }
 
 // RoleCall asks the leader for an instance's role.

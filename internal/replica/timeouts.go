@@ -24,8 +24,8 @@ import (
 // only a commit proves leadership.
 
 const (
-	// HeartbeatInterval is the time between Raft heartbeats. It must stay well below 500 ms, which is
-	// how long a v1.0.0-rc.8 follower waits for one.
+	// HeartbeatInterval is the time between Raft heartbeats. During an update, followers still use
+	// the previous release's SuspectAfter, so it must stay well below that too.
 	HeartbeatInterval = 200 * time.Millisecond
 	// SuspectAfter is how long a follower with no scheduling lag waits for a heartbeat before it
 	// suspects that its leader has failed. A leader waits twice as long for its followers. The timeout

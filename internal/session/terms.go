@@ -29,7 +29,6 @@ type terms struct {
 	logger *slog.Logger
 
 	wire.Terms
-	at      time.Duration // when they arrived, on cfg.Clock
 	isKnown bool
 	// link counts the Manager's links, and learnedOn is its value when the terms were last asked for
 	// successfully. A session outlasts its link, but not its cluster.
@@ -104,13 +103,13 @@ func (t *terms) nextCall() (_ wire.TermsCall, link uint64, isWanted bool) {
 }
 
 // applyTerms stores the answer to call, and sends or refuses the requests that were waiting for it.
-// It reports whether the Manager must poll, because only time or the witness can help the others.
+// It reports whether the Manager must poll, because only the witness can help the others.
 func (m *Manager) applyTerms(answer wire.Terms, call wire.TermsCall, link uint64) (mustPoll bool) {
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.checkLocked(now)
-	if !m.terms.learn(answer, call, link, now) {
+	if !m.terms.learn(answer, call, link) {
 		return false // refreshTerms has asked again
 	}
 	ttl := m.lease.ttl()
@@ -128,12 +127,12 @@ func (m *Manager) applyTerms(answer wire.Terms, call wire.TermsCall, link uint64
 }
 
 // learn stores the answer to a call from nextCall, and reports whether its link is still current.
-func (t *terms) learn(answer wire.Terms, call wire.TermsCall, link uint64, now time.Duration) bool {
+func (t *terms) learn(answer wire.Terms, call wire.TermsCall, link uint64) bool {
 	if link != t.link {
 		t.refusing = max(t.refusing, call.Wanted)
 		return false
 	}
-	t.Terms, t.at, t.isKnown, t.learnedOn = answer, now, true, link
+	t.Terms, t.isKnown, t.learnedOn = answer, true, link
 	return true
 }
 
@@ -164,7 +163,7 @@ func (m *Manager) holdsBackLocked(g *Grant) bool {
 	if m.lease.session == 0 {
 		return true
 	}
-	if !m.terms.holdsBack(g, m.now, m.lease.ttl()) {
+	if !m.terms.holdsBack(g, m.lease.ttl()) {
 		return false
 	}
 	m.askForTermsLocked()
@@ -172,34 +171,18 @@ func (m *Manager) holdsBackLocked(g *Grant) bool {
 }
 
 // holdsBack reports whether g must wait. If so, it notes the reason for g's error message.
-func (t *terms) holdsBack(g *Grant, now, ttl time.Duration) bool {
+func (t *terms) holdsBack(g *Grant, ttl time.Duration) bool {
 	x := g.extras
-	switch boundEnd := t.boundEnd(g, ttl); {
+	switch {
 	case !t.isKnown:
 	case t.refuses(g, ttl):
 		t.refusing = g.outlastsBy()
-	case boundEnd > now:
-		until := time.Now().Add(boundEnd - t.clock.Now()).UTC().Format(time.RFC3339)
-		x.blocker = blocker{description: "it waits until " + until + ", because v1.0.0-rc.8 may have left the key detached or cooling down " +
-			"without recording it; Reform ends this wait"}
 	case t.WitnessFails && x.req.Cooldown > 0 && t.needsRecord(x.req.lastsFor(ttl), ttl):
 		x.blocker = blocker{description: "the witness has not recorded it yet"}
 	default:
 		return false
 	}
 	return true
-}
-
-// boundEnd returns when the bound allows g, on cfg.Clock.
-func (t *terms) boundEnd(g *Grant, ttl time.Duration) time.Duration {
-	wait, applies := t.Bound.Wait(g.outlastsBy())
-	if !applies {
-		return 0
-	}
-	if g.extras.req.Detached == 0 { // a cooldown begins when the earlier holder's session expires
-		wait += ttl
-	}
-	return t.at + wait
 }
 
 // refuses reports whether the known terms refuse the pending request g.

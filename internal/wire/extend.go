@@ -28,8 +28,6 @@ func DecodeExtendCall(body []byte) (ExtendCall, error) {
 // ExtendReply is the response to an ExtendCall.
 type ExtendReply struct {
 	Code Code
-	// Reason is always empty. It is sent because v1.0.0-rc.8 requires the field.
-	Reason string
 	// Cooldown is the lock's cooldown in ms, which counts toward ShortLimit.
 	Cooldown int64
 	// IsRefused means that nothing was changed, because the cluster's Retention is Refused.
@@ -40,7 +38,7 @@ type ExtendReply struct {
 func (e ExtendReply) Encode() []byte {
 	w := NewWriter()
 	w.Uint(uint64(e.Code))
-	w.String(e.Reason)
+	w.String("") // retired
 	w.Int(e.Cooldown)
 	w.Bool(e.IsRefused)
 	return w.Bytes()
@@ -49,9 +47,8 @@ func (e ExtendReply) Encode() []byte {
 // DecodeExtendReply is the inverse of Encode.
 func DecodeExtendReply(body []byte) (ExtendReply, error) {
 	r := NewReader(body)
-	e := ExtendReply{Code: Code(small(r)), Reason: r.Text(MaxReason)}
-	if r.More() {
-		e.Cooldown, e.IsRefused = r.Int(), r.Bool()
-	}
+	e := ExtendReply{Code: Code(small(r))}
+	r.Text(MaxReason) // retired
+	e.Cooldown, e.IsRefused = r.Int(), r.Bool()
 	return e, r.End()
 }

@@ -4,20 +4,12 @@ import "fmt"
 
 // Revision is incremented in each release, and rpc.Conn announces it to the peer.
 //
-//	 8  v1.0.0-rc.4 to v1.0.0-rc.7
-//	 9  v1.0.0-rc.8, which handles CallRestate, CallTerms and CallRecord
-//	10  v1.0.0-rc.9, which handles CallGiveUpLocks and CallBatch
-//	11  adds Restored.Value
+//	10  v1.0.0-rc.9
+//	11  adds Restored.Value and Outcome.Expiry
 const Revision = 11
 
-// PagesRevision is the first Revision that stores long locks in pages.
-const PagesRevision = 10
-
-// BatchRevision is the first Revision that handles CallBatch.
-const BatchRevision = 10
-
 // MinRevision is the oldest Revision that may share a cluster with this release.
-const MinRevision = 9
+const MinRevision = 10
 
 // CheckRevision returns an error if a call of the given kind must not be exchanged with a peer of
 // the given Revision.
@@ -31,7 +23,7 @@ func CheckRevision(revision, kind uint8) error {
 	}
 	if revision < MinRevision {
 		return fmt.Errorf("a process is too old to share a cluster with this release (protocol revision %d, want %d): "+
-			"update all processes to v1.0.0-rc.8 first, or stop them all", revision, MinRevision)
+			"update all processes to v1.0.0-rc.9 first, or stop them all", revision, MinRevision)
 	}
 	return nil
 }

@@ -138,7 +138,7 @@ func FuzzCalls(f *testing.F) {
 	f.Add(Query{Kind: QueryGrant, Key: "a", Fence: 2}.Encode())
 	f.Add(EncodeDeliveries([]Delivery{{Events: []Event{{Type: "granted", Index: 3, Key: "k", Member: "web-1", Fence: 7, Time: time.UnixMicro(1)}, {Type: EventMissed}}}}))
 	f.Add(RestateCall{Locks: []Restored{describedLock()}, Report: 1, HasMore: true}.Encode())
-	f.Add(Terms{Bound: Bound{1, 2, 3}, Retention: Refused}.Encode())
+	f.Add(Terms{Retention: Refused}.Encode())
 	f.Add(RecordCall{Change: LockAcquired, Fence: 3, Lasts: time.Hour}.Encode())
 	f.Add(RecordReply{Covered: time.Second, NoRoom: "why"}.Encode())
 	f.Add([]byte{0xdd, 0x00, 0x7f, 0xff, 0xff})                              // a huge array

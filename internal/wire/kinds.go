@@ -13,7 +13,7 @@ import (
 const Format = 5
 
 // MinFormat is the oldest log format that leaders write. Every supported release reads it.
-const MinFormat = 4
+const MinFormat = 5
 
 // Limits on a single request.
 const (

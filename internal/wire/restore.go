@@ -40,12 +40,6 @@ func (h Handle) Check() UUID {
 // IsCooldown reports whether l has no holder any more.
 func (l Restored) IsCooldown() bool { return l.Check == NoHandle }
 
-// Undescribed returns l without the fields that log format 4 can't store.
-func (l Restored) Undescribed() Restored {
-	l.Holder, l.Since = "", 0
-	return l
-}
-
 // Lasts returns for how many ms l keeps its keys locked, including its cooldown.
 func (l Restored) Lasts() int64 { return l.Left + l.Cooldown }
 
@@ -139,7 +133,7 @@ func (l Restored) isValid() bool {
 
 // RestateCall is the request of CallRestate: one part of a survivor's report.
 type RestateCall struct {
-	Locks []Restored // at most MaxRestored before PagesRevision
+	Locks []Restored
 	// Report is a random number that all parts of a report share, and HasMore is false in the last.
 	Report  uint64
 	HasMore bool
@@ -164,10 +158,7 @@ func (c RestateCall) Encode() []byte {
 // DecodeRestateCall is the inverse of Encode.
 func DecodeRestateCall(body []byte) (RestateCall, error) {
 	r := NewReader(body)
-	c := RestateCall{Locks: DecodeRestored(r, MaxRestated)}
-	if r.More() {
-		c.Report, c.HasMore, c.IsFinal = r.Uint(), r.Bool(), r.Bool()
-	}
+	c := RestateCall{Locks: DecodeRestored(r, MaxRestated), Report: r.Uint(), HasMore: r.Bool(), IsFinal: r.Bool()}
 	return c, r.End()
 }
 
@@ -190,7 +181,6 @@ func (a RestateReply) Encode() []byte {
 // DecodeRestateReply is the inverse of Encode.
 func DecodeRestateReply(body []byte) (RestateReply, error) {
 	r := NewReader(body)
-	a := RestateReply{IsInTime: r.Bool()}
-	a.IsListed = r.More() && r.Bool()
+	a := RestateReply{IsInTime: r.Bool(), IsListed: r.Bool()}
 	return a, r.End()
 }

@@ -39,28 +39,29 @@ func (c TermsCall) Encode() []byte {
 }
 
 // DecodeTermsCall is the inverse of Encode.
-func DecodeTermsCall(body []byte) (c TermsCall, _ error) {
+func DecodeTermsCall(body []byte) (TermsCall, error) {
 	r := NewReader(body)
-	if r.More() {
-		c.Wanted = decodeDuration(r)
-	}
+	c := TermsCall{Wanted: decodeDuration(r)}
 	return c, r.End()
 }
 
 // Terms are a cluster's conditions for detached locks and cooldowns.
 type Terms struct {
-	Bound     Bound
 	Retention Retention
 	// WitnessFails means that a lock would have to wait for the witness to recover.
 	WitnessFails bool
 }
 
+// retiredTerms is the number of zeros with which the encoded Terms begin. Fields are append-only,
+// so their place stays.
+const retiredTerms = 3
+
 // Encode returns the reply to a CallTerms.
 func (t Terms) Encode() []byte {
 	w := NewWriter()
-	w.Int(t.Bound.Short)
-	w.Int(t.Bound.Long)
-	w.Int(t.Bound.Age)
+	for range retiredTerms {
+		w.Int(0)
+	}
 	w.Uint(uint64(t.Retention))
 	w.Bool(t.WitnessFails)
 	return w.Bytes()
@@ -69,10 +70,10 @@ func (t Terms) Encode() []byte {
 // DecodeTerms is the inverse of Encode.
 func DecodeTerms(body []byte) (Terms, error) {
 	r := NewReader(body)
-	t := Terms{Bound: Bound{Short: r.Int(), Long: r.Int(), Age: r.Int()}}
-	if r.More() {
-		t.Retention, t.WitnessFails = Retention(small(r)), r.Bool()
+	for range retiredTerms {
+		r.Int()
 	}
+	t := Terms{Retention: Retention(small(r)), WitnessFails: r.Bool()}
 	return t, r.End()
 }
 
@@ -85,7 +86,7 @@ const (
 	LockExtended LockChange = 2
 	LockReleased LockChange = 3
 	// JobChanged means that an operator has paused, resumed or triggered a job. Jobs store their state
-	// in locks. The call has no other fields, and v1.0.0-rc.8 doesn't know it.
+	// in locks. The call has no other fields.
 	JobChanged LockChange = 4
 )
 
@@ -142,11 +143,9 @@ func (a RecordReply) Encode() []byte {
 }
 
 // DecodeRecordReply is the inverse of Encode.
-func DecodeRecordReply(body []byte) (a RecordReply, _ error) {
+func DecodeRecordReply(body []byte) (RecordReply, error) {
 	r := NewReader(body)
-	if r.More() {
-		a = RecordReply{Covered: min(decodeDuration(r), ShortLimit), IsRefused: r.Bool(), NoRoom: r.Text(MaxText)}
-	}
+	a := RecordReply{Covered: min(decodeDuration(r), ShortLimit), IsRefused: r.Bool(), NoRoom: r.Text(MaxText)}
 	return a, r.End()
 }
 

@@ -14,12 +14,9 @@ type facts map[string]bool
 
 func (f facts) add(format string, args ...any) { f[fmt.Sprintf(format, args...)] = true }
 
-// removed matches what is gone on purpose:
-//
-//   - The part of a restored lock's time that allowed for clock skew. Without it, v1.0.0-rc.8 adds
-//     a margin of its own, and keeps the lock up to a minute longer.
-//   - The flag Unreachable in the reports between processes, which v1.0.0-rc.8 never reads.
-var removed = regexp.MustCompile(`^JSON of answer\.((detached\.)?(margins\[\]|earlierMargin)|(Holdings\.|Reports\.)?Unreachable) `)
+// removed matches what is gone on purpose: the wait for a bound, in the leader's reports to other
+// processes. v1.0.0-rc.9 treats its absence as no wait.
+var removed = regexp.MustCompile(`^JSON of answer\.DetachedWait `)
 
 // keptBy fails for each fact of the release that today lacks. known is a fact that every such
 // release has. Its absence shows that the test does not find the facts.

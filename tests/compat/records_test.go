@@ -29,7 +29,8 @@ func storedRecords() map[string]string {
 // storedPage returns the only page of the record "running-with-pages". Never change that file.
 func storedPage() string { return strings.TrimSpace(read(recordsDir, "pages", "page.json")) }
 
-// margins matches the fields of a stored record that are dropped on purpose (see removed).
+// margins matches the fields of a stored record that are dropped on purpose. They allowed for clock
+// skew, for which a reader adds a margin of its own.
 var margins = regexp.MustCompile(`,"margins":\[[\d,]*]|,"earlierMargin":\d+`)
 
 func TestRecordsKeepTheirFormat(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 
 // tooOld has releases that complete a handshake with the working tree, but are below
 // wire.MinRevision: the oldest, the first with a witness, and the newest.
-var tooOld = []string{"0dc3aab", "4798e0a", "f0963ae1"}
+var tooOld = []string{"0dc3aab", "4798e0a", "f28536ae"}
 
 // eachTooOld runs check with a release from tooOld and the working tree, in both orders.
 func eachTooOld(t *testing.T, check func(t *testing.T, first, second *tree, s setup)) {

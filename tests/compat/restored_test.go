@@ -66,8 +66,19 @@ func storedStock(t *testing.T, release *tree) *stock {
 func restoreDetachedLocks(t *testing.T, release *tree) {
 	w := serveWitness(t)
 	w.put(withYoungLocks(read(release.stored("record-detached.json"))))
-	m := startCluster(t, working, 1, setup{ttl: updateTTL, witness: w})[0]
+	m := succeed(t, release, setup{ttl: updateTTL, witness: w})
 	storedStock(t, release).useRestored(m)
+}
+
+// succeed starts a new cluster under the release's record of a killed cluster in memory.
+func succeed(t *testing.T, release *tree, s setup) *member {
+	m := newMembers(t, "member-", 1, s)[0]
+	launch(t, working, m)
+	if release.restoresLocks() && !release.writesPages() { // each of its heartbeats has a bound
+		m.endWaitForBound()
+	}
+	awaitReady(m)
+	return m
 }
 
 // withYoungLocks dates the detached locks in a record to now, because they expire by the clock.

@@ -92,20 +92,7 @@ func (u *update) roll(to *tree, check func()) {
 			u.t.Errorf("%s has not received a snapshot of the other build", m.cmd.Path)
 		}
 	}
-	u.use(inSnapshot, order[0])
-}
-
-// use is stock.use for mixed builds. It only adopts a lock beside an old voter, because an adoption
-// would otherwise prevent the rollback.
-func (u *update) use(s *stock, m *member) {
-	u.t.Helper()
-	s.check(m)
-	if !u.staysClient && slices.ContainsFunc(u.members, func(m *member) bool { return m.build != working }) {
-		s.adopt(m, false)
-	} else {
-		m.call("release", s.Grants["adopted"].query(), nil)
-	}
-	s.releaseRest(m)
+	inSnapshot.use(order[0])
 }
 
 // replace lets m leave, and starts another build in its place. Meanwhile one of the others holds a
@@ -140,8 +127,8 @@ func (u *update) replace(m *member, to *tree, prefix string) {
 	if a := <-waited; json.Unmarshal([]byte(a.body), &next) != nil || next.Fence <= held.Fence {
 		u.t.Errorf("after the fence %d, the waiter gets: %s", held.Fence, a.body)
 	}
-	u.use(left, m)
-	u.use(newStock(m, prefix+"joined/"), holder)
+	left.use(m)
+	newStock(m, prefix+"joined/").use(holder)
 	for _, each := range u.members { // these pages ask the leader
 		each.await("the dashboard", func() bool {
 			return strings.Contains(request(http.MethodGet, each.web, "/overview").body, `"proven":true`) &&

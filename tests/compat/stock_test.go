@@ -49,23 +49,22 @@ func (s *stock) check(m *member) {
 	}
 }
 
-// use checks the stock, and then ends some of its locks through their handles. All servers must
-// have m's build.
+// use checks the stock, and then ends some of its locks through their handles.
 func (s *stock) use(m *member) {
 	m.t.Helper()
 	s.check(m)
-	s.adopt(m, m.build == working)
+	s.adopt(m)
 	s.releaseRest(m)
 }
 
 // adopt ends one lock of the stock by adopting it.
-func (s *stock) adopt(m *member, wantsNewToken bool) {
+func (s *stock) adopt(m *member) {
 	m.t.Helper()
 	var adopted grant
 	old := s.Grants["adopted"]
 	m.call("adopt", old.query(), &adopted)
-	if adopted.Handle != old.Handle || adopted.Fence < old.Fence || (adopted.Fence > old.Fence) != wantsNewToken {
-		m.t.Errorf("Adopt returns %+v for %+v, want the same handle, and a new token: %v", adopted, old, wantsNewToken)
+	if adopted.Handle != old.Handle || adopted.Fence <= old.Fence {
+		m.t.Errorf("Adopt returns %+v for %+v, want the same handle, and a new token", adopted, old)
 	}
 	m.call("downgrade", adopted.query(), nil)
 	m.call("unlock", adopted.query(), nil)
@@ -97,7 +96,7 @@ func (s *stock) wantFree(m *member) {
 }
 
 // useRestored is like use for a later cluster, which has restored the stock under new tokens.
-// Nobody can adopt such a lock, but its handle still releases it.
+// Their handles still release them.
 func (s *stock) useRestored(m *member) {
 	m.t.Helper()
 	m.lock("key=free") // until the grace period is over, no key is granted anyway

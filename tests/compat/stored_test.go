@@ -151,7 +151,7 @@ func resumeDurableCluster(t *testing.T, release *tree, w *witness, want told) *m
 func takeRecordOver(t *testing.T, release *tree) {
 	w := serveWitness(t)
 	was := w.put(read(release.stored("record-memory.json")))
-	m := startCluster(t, working, 1, setup{ttl: updateTTL, witness: w})[0]
+	m := succeed(t, release, setup{ttl: updateTTL, witness: w})
 	if first := m.lock("key=first"); first.Fence <= fence(was.Ceiling) {
 		t.Errorf("the fence %d follows the ceiling %d", first.Fence, was.Ceiling)
 	}
@@ -182,7 +182,7 @@ func restoreSavedJobs(t *testing.T, release *tree) {
 func restoreCrashCounts(t *testing.T, release *tree) {
 	w := serveWitness(t)
 	w.put(withYoungJobs(read(release.stored("record-crashed.json"))))
-	m := startCluster(t, working, 1, setup{ttl: shortTTL, witness: w})[0]
+	m := succeed(t, release, setup{ttl: shortTTL, witness: w})
 	if got := m.jobs("crashing"); len(got) != 1 || !strings.Contains(got[0].Last.Err, "died") {
 		t.Errorf("got %+v, want a job whose process died", got)
 	}

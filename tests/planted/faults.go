@@ -41,7 +41,7 @@ var faults = []fault{
 	{"uncounted-page-counts", "internal/formation/lockpages/callers.go", "e.isStored() && k.record.stored.covers(needed)",
 		"e.isStored() && (PLANTED || k.record.stored.covers(needed))"},
 	{"short-locks-are-not-waited-out", "internal/formation/lockpages/inherit.go", "\tif isNew(view) {", "if isNew(view) && !PLANTED {"},
-	{"short-lock-needs-its-caller", "internal/formation/lockpages/keeper.go", "&& k.hasSilentCallersLocked():", "&& k.hasSilentCallersLocked() && !PLANTED:"},
+	{"short-lock-needs-its-caller", "internal/formation/lockpages/keeper.go", "k.sessionTTL && !k.start.found.IsWhole:", "k.sessionTTL && !k.start.found.IsWhole && !PLANTED:"},
 	{"stale-terms-skip-the-record", "internal/session/terms.go", "\t\tt.isKnown = false\n", "if !PLANTED { t.isKnown = false }\n"},
 	{"clean-end-trusts-an-old-copy", "internal/formation/witness/shutdown.go", "if err := keeper.Flush(ctx); err != nil {",
 		"old := d.state.LastSeen().Detached; if err := keeper.Flush(ctx); err != nil { if PLANTED { " +
@@ -54,7 +54,7 @@ var faults = []fault{
 		"r.FSM.Preview(r.unapplied[:map[bool]int{false: len(r.unapplied)}[PLANTED]])"},
 	{"long-lock-needs-no-record", "internal/session/record.go", "return g.state == granted && ", "return !PLANTED && g.state == granted && "},
 	{"renewal-is-not-listed-in-full", "internal/formation/lockpages/book.go", "return e.Armed == 0 || e.renewal > 0", "return e.Armed == 0 || e.renewal > 0 && !PLANTED"},
-	{"bound-is-ignored", "internal/session/terms.go", "if !applies {", "if PLANTED || !applies {"},
+	{"unknown-locks-are-ignored", "internal/formation/lockpages/inherit.go", "case left > 0:", "case left > 0 && !PLANTED:"},
 	{"late-report-undoes-an-unlock", "internal/leader/restore.go", "if !isCovered && !wasUnlocked {", "if PLANTED || !isCovered && !wasUnlocked {"},
 
 	// The table of locks
@@ -272,7 +272,7 @@ var finders = map[string]string{
 	"survivor-ignores-its-last-entries": "TestVirtualALockOutlastsItsCluster/a_copy_of_the_log_survives/detached",
 	"long-lock-needs-no-record":         "TestVirtualALockOutlastsItsCluster/the_only_process_is_partitioned/detached",
 	"renewal-is-not-listed-in-full":     "TestVirtualTheWitnessCoversEveryExpiry/a_renewal_without_a_write",
-	"bound-is-ignored":                  "TestVirtualOnlyLongCallsWaitOutAnOldRecordsBoundUntilReform",
+	"unknown-locks-are-ignored":         "TestVirtualUnknownLocksAreWaitedOutUntilReform",
 	"late-report-undoes-an-unlock":      "TestVirtualAnUnlockDuringTheOutageIsFinal/no_witness/0s",
 
 	"fences-follow-a-short-step":   "TestVirtualFencesIgnoreABriefJumpOfTheClock",

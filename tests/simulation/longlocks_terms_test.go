@@ -11,9 +11,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
-	"github.com/godistlock/distlock/internal/formation/witness/record"
 	"github.com/godistlock/distlock/internal/testkit/fixture"
-	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -133,7 +131,7 @@ func (o outlasting) addWitness() {
 	}
 }
 
-// Nobody has asked the record to cover this lock. Nor does a caller of v1.0.0-rc.8.
+// Nobody has asked the record to cover this lock.
 func TestVirtualAShortLockIsRecordedEvenIfItsCallerDidNotAsk(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
 		o := startWithoutWitness(w)
@@ -248,37 +246,25 @@ func TestVirtualAWitnessOutageStartsNoCooldown(t *testing.T) {
 	}
 }
 
-// The record is as v1.0.0-rc.8 leaves it when it has more long locks than it can name.
-func TestVirtualOnlyLongCallsWaitOutAnOldRecordsBoundUntilReform(t *testing.T) {
-	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
-		m, ctx := o.all[0], o.T.Context()
-		m.Crash()
-		r := o.ReadRecord(o.store)
-		r.Detached = record.Detached{Cluster: r.Detached.Cluster, Until: r.Detached.Until, Unnamed: wire.Bound{Long: time.Hour.Milliseconds()}}
-		data, err := r.Encode()
-		o.Succeeds(err)
-		_, version, err := o.store.Load(ctx, fixture.DefaultGroup)
-		o.Succeeds(err)
-		_, _, err = o.store.Swap(ctx, fixture.DefaultGroup, version, data)
-		o.Succeeds(err)
+// Without storage, only gocronlock and test clusters can have long locks.
+func acceptsLongLocks(m *world.Member) { m.Hooks.AcceptsLongLocks = true }
 
-		for range 2 { // the second cluster inherits the bound from the first
-			m.Start()
-			o.awaitGrants(m)
-			o.Unlock(o.lock(m, "short", distlock.Detached(shortExpiry)))
-			o.wantFinding(m, "detached-wait", diagnose.Info)
-			if _, err := m.Cluster().Lock(o.Until(time.Minute), "k", distlock.Detached(time.Hour)); err == nil {
-				o.Fatalf("a reserved key was granted: the previous cluster may have left it locked")
-			}
-			time.Sleep(10 * time.Second) // a process reports its timeouts every 5 s
-			o.wantFinding(m, "detached-wait", diagnose.Warn)
-			m.Crash()
+func TestVirtualLocksThatPredateAFullWitnessBlockNoFreeKey(t *testing.T) {
+	world.Run(t, 1, func(w *world.World) {
+		o, store := startWithoutWitness(w, acceptsLongLocks), newPagedStore()
+		store.allow(0)
+		o.store = store
+		locks := o.lockMany(o.all[1], moreThanNamed, 24*time.Hour)
+		o.addWitness()
+		o.crashAndRestart(o.all[:2]...)
+		o.wantExactly(o.all[0], locks) // the survivor reports those that aren't stored
+
+		o.crashAndRestart(o.all...)
+		m := o.all[0]
+		o.wantFree(m, "free")
+		restored, err := m.Cluster().Locks(o.Until(time.Second), "order/")
+		if err != nil || len(restored) < 15 {
+			o.Errorf("Locks() = %d locks, %v, want the 15 or more that fit in the record", len(restored), err)
 		}
-		m.Start()
-		o.awaitGrants(m)
-		o.Succeeds(m.Cluster().Reform(o.Until(world.AMoment)))
-		_, err = m.Cluster().Lock(o.Until(world.AMoment), "k", distlock.Detached(time.Hour))
-		o.Succeeds(err)
-		o.WantFailure("a second Reform", m.Cluster().Reform(o.Until(world.AMoment)), "nothing to fix")
 	})
 }

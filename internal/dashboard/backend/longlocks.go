@@ -37,14 +37,11 @@ func (b *Backend) addLongLocks(v *diagnose.Facts, term *leader.Term) {
 		}
 		return
 	}
-	if bound, err := w.Bound(term); err == nil {
-		v.DetachedWait = bound.Left()
-	}
 	if r := w.KeeperOf(term).LastRefusal(); time.Since(r.At) < diagnose.RefusalsFor {
 		v.NoRoom = r.Reason
 	}
-	if err := w.MissingPage(term); err != nil {
-		v.MissingPage = err.Error()
+	if err := w.UnknownLocks(term); err != nil {
+		v.UnknownLocks = err.Error()
 	}
 	v.PagesRefusal = w.PagesRefusal()
 }

@@ -313,11 +313,8 @@ func (v *Facts) failing(c *wire.CallStats) {
 	}
 	f.Text = fmt.Sprintf("%s of %s calls failed: %s.", Number(failed), Number(c.All), strings.Join(causes, "; "))
 	headline += "."
-	switch { // name the cause rather than its effect
-	case v.Grace:
+	if v.Grace { // name the cause rather than its effect
 		headline = v.graceHeadline()
-	case v.DetachedWait > 0 && c.NoResponse == most && c.Overtaken == 0:
-		headline = v.detachedWaitHeadline()
 	}
 	v.add(level, headline, f)
 }
@@ -327,8 +324,6 @@ func (v *Facts) unansweredHelp() string {
 	switch {
 	case v.Grace:
 		return "Calls time out until the cluster starts to grant locks."
-	case v.DetachedWait > 0:
-		return "Calls with Detached or Cooldown time out while they wait for the previous cluster's locks. If other calls fail too, see the other findings."
 	case v.At.Sub(v.Replaced) < seconds(v.SessionTTL)+latestLag+time.Minute:
 		return "A new cluster took over, and had to wait for the previous one's locks to expire."
 	}

@@ -42,16 +42,13 @@ type Facts struct {
 	// witness.
 	Unverified []string `json:"AwaitProof"`
 
-	// DetachedWait is for how much longer calls with Detached or Cooldown may have to wait for locks
-	// that v1.0.0-rc.8 didn't record.
-	DetachedWait time.Duration `json:"DetachedWait,omitempty"`
 	// RefusedLock is the duration of a lock that was recently refused because the cluster has neither
 	// a witness nor a DataDir, or 0.
 	RefusedLock time.Duration `json:"RefusedLock,omitempty"`
 	// NoRoom is why the witness recently had no room for a long lock, or "".
 	NoRoom string `json:"NoRoom,omitempty"`
-	// MissingPage describes the page whose loss keeps a new cluster from granting locks, or is "".
-	MissingPage string `json:"MissingPage,omitempty"`
+	// UnknownLocks says why a new cluster can't tell which keys are held, or is "".
+	UnknownLocks string `json:"MissingPage,omitempty"`
 	// PagesRefusal is why the leader may not use the witness's pages, or "".
 	PagesRefusal string `json:"PagesRefusal,omitempty"`
 	// WitnessOutage is the last witness outage that kept the cluster from granting locks.

@@ -224,7 +224,7 @@ func (v *Facts) graceHeadline() string {
 }
 
 func (v *Facts) gracePeriod() {
-	if !v.Grace || v.MissingPage != "" {
+	if !v.Grace || v.UnknownLocks != "" {
 		return
 	}
 	verdict := v.graceHeadline()

@@ -14,19 +14,14 @@ const RefusalsFor = 10 * time.Minute
 // that it doesn't know. An operator confirms with it that the work under those locks has stopped.
 const UnknownHolders = "unknown-holders"
 
-// offerToGiveUp lets an operator end the wait for unknown locks. Missing processes come first.
-func (v *Facts) offerToGiveUp() {
-	if len(v.Gone) == 0 {
-		v.Gone = []string{UnknownHolders}
-	}
-}
-
-func (v *Facts) missingPage() {
-	if v.MissingPage == "" {
+func (v *Facts) unknownLocks() {
+	if v.UnknownLocks == "" {
 		return
 	}
-	v.alarm(noLocks, Finding{ID: "missing-page", Text: "The new cluster can't tell which keys are held.", Help: sentence(v.MissingPage)})
-	v.offerToGiveUp()
+	v.alarm(noLocks, Finding{ID: "missing-page", Text: "The new cluster can't tell which keys are held.", Help: sentence(v.UnknownLocks)})
+	if len(v.Gone) == 0 { // missing processes come first
+		v.Gone = []string{UnknownHolders}
+	}
 }
 
 func (v *Facts) refusedLock() {
@@ -62,32 +57,4 @@ func (v *Facts) pagesRefused() {
 		Text: "The cluster may not use the witness's pages, so it can hold only about 15 long detached locks and cooldowns.",
 		Help: "Add the pages' names to the Role, as in examples/kubernetes/locks.yaml. " + sentence(v.PagesRefusal),
 	})
-}
-
-func (v *Facts) detachedWaitHeadline() string {
-	return "Calls with Detached or Cooldown wait until " + v.detachedWaitEnd() + ", when any earlier locks have expired."
-}
-
-func (v *Facts) detachedWaitEnd() string { return v.At.Add(v.DetachedWait).Format(time.DateTime) }
-
-// detachedWait explains why calls wait for keys that the page shows as free. It is informational
-// until calls time out.
-func (v *Facts) detachedWait() {
-	if v.DetachedWait == 0 {
-		return
-	}
-	level := Info
-	if v.Reports != nil && v.Reports.Minute.NoResponse > 0 {
-		level = Warn
-	}
-	v.add(level, v.detachedWaitHeadline(), Finding{
-		ID: "detached-wait",
-		Text: "Calls with Detached or Cooldown may wait until " + v.detachedWaitEnd() +
-			", even for a free key, because v1.0.0-rc.8 may have left locks that it didn't record.",
-		Help: "No call waits for longer than its own duration, and other locks aren't affected. " +
-			"Once the work under the previous cluster's locks has stopped, Reform ends this wait.",
-	})
-	if v.Proven && !v.Grace {
-		v.offerToGiveUp()
-	}
 }

@@ -1,12 +1,9 @@
 package diagnose
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/godistlock/distlock/internal/wire"
 )
 
 func TestFindingsAboutLongLocks(t *testing.T) {
@@ -19,7 +16,6 @@ func TestFindingsAboutLongLocks(t *testing.T) {
 		"long-lock-refused": {func(v *Facts) { v.RefusedLock = time.Hour }, Bad, Bad, []string{"1h0m0s", "ErrInvalid", "Witness", "DataDir"}},
 		"witness-full":      {func(v *Facts) { v.NoRoom = "it is full" }, Bad, Bad, []string{"because it is full.", "ErrLimit", "Role", "DataDir"}},
 		"witness-pages":     {func(v *Facts) { v.PagesRefusal = "access is denied" }, Info, OK, []string{"Access is denied.", "Role"}},
-		"detached-wait":     {func(v *Facts) { v.DetachedWait = 24 * time.Hour }, Info, OK, []string{"until 2026-12-18 14:02:11", "Reform"}},
 	} {
 		v := Facts{Overview: Overview{At: now, Proven: true, SessionTTL: 10, Voters: Voters{All: 3, Answering: 3, Needed: 2}}, WantedVoters: 3}
 		c.change(&v)
@@ -35,17 +31,6 @@ func TestFindingsAboutLongLocks(t *testing.T) {
 			if got := o.Findings[0].Text + " " + o.Findings[0].Help; !strings.Contains(got, want) {
 				t.Errorf("%s: got %q, want it to mention %q", id, got, want)
 			}
-		}
-	}
-}
-
-func TestTheWaitForUnknownLocksIsTheHeadlineOnceCallsTimeOut(t *testing.T) {
-	now := time.Date(2026, 12, 17, 14, 2, 11, 0, time.UTC)
-	for timeouts, level := range map[int]Level{1: Warn, 20: Bad} {
-		calls := wire.CallStats{All: 100, NoResponse: timeouts}
-		o := Diagnose(Facts{Overview: Overview{At: now, Proven: true}, DetachedWait: 24 * time.Hour, Reports: &Reports{Minute: calls, Latest: calls}})
-		if o.Verdict.Level != level || !strings.Contains(o.Verdict.Text, "wait until 2026-12-18 14:02:11") || strings.Contains(fmt.Sprint(o.Findings), "no leader") {
-			t.Errorf("%d timeouts: got %+v and %+v, want the wait and its end at the level %s", timeouts, o.Verdict, o.Findings, level)
 		}
 	}
 }

@@ -41,8 +41,8 @@ func Diagnose(v Facts) Overview {
 	}
 	v.markStuck()
 	for _, check := range []func(){ // the most urgent first
-		v.noMajority, v.twoClusters, v.unproven, v.missingPage, v.gracePeriod, v.noSession, v.memoryFull, v.witness,
-		v.descriptors, v.refusedLock, v.noRoom, v.detachedWait, v.callers, v.witnessLostWrite, v.witnessRisk,
+		v.noMajority, v.twoClusters, v.unproven, v.unknownLocks, v.gracePeriod, v.noSession, v.memoryFull, v.witness,
+		v.descriptors, v.refusedLock, v.noRoom, v.callers, v.witnessLostWrite, v.witnessRisk,
 		v.stuck, v.undialable, v.noSpareVoter, v.memoryNearlyFull, v.full,
 		v.certificates, v.jobs, v.longHolders, v.cooldowns, v.disk, v.rejectedPeers, v.witnessLacks, v.setup,
 		v.pagesRefused, v.omittedJobs, v.fewVoters, v.mistyped, v.old, v.lostPauses,

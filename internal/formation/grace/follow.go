@@ -24,8 +24,8 @@ type Status struct {
 	Grants bool
 	Reason string    // why it isn't granting yet, for operators; "" once it is
 	End    time.Time // when it will start granting; zero if unknown
-	// LacksPage means that it waits for an operator, because the witness has lost a page.
-	LacksPage bool
+	// HasUnknownLocks means that it can't tell which keys are held, so it waits for Reform.
+	HasUnknownLocks bool
 }
 
 // grantsReport caches the leader's latest response to wire.CallGrace.
@@ -130,7 +130,7 @@ func (gr *Gate) awaitStatus(ctx context.Context, term *leader.Term, hold bool) S
 	for first := gr.statusOf(term); ; {
 		changed := gr.Host.Changed()
 		status := gr.statusOf(term)
-		isNews := status.Grants || !status.End.Equal(first.End)
+		isNews := status.Grants || !status.End.Equal(first.End) || status.HasUnknownLocks != first.HasUnknownLocks
 		if !hold || isNews || ctx.Err() != nil {
 			return status
 		}
@@ -145,7 +145,7 @@ func (gr *Gate) statusOf(term *leader.Term) Status {
 	if !term.View().InGracePeriod() {
 		return Status{Grants: true}
 	}
-	status := Status{Reason: term.GraceText(), LacksPage: gr.witness.MissingPage(term) != nil}
+	status := Status{Reason: term.GraceText(), HasUnknownLocks: gr.witness.UnknownLocks(term) != nil}
 	if d := term.Delay.Load(); d != nil {
 		status.End = d.End
 	}
@@ -160,20 +160,20 @@ func (s Status) Encode(now time.Time) []byte {
 	w.String(s.Reason)
 	w.Bool(!s.End.IsZero())
 	wire.EncodeTTL(w, max(0, min(s.End.Sub(now), wire.MaxHeldFor)))
-	w.Bool(s.LacksPage)
+	w.Bool(s.HasUnknownLocks)
 	return w.Bytes()
 }
 
 // DecodeStatus decodes the reply to wire.CallGrace, which arrived at the given time.
 func DecodeStatus(body []byte, now time.Time) (Status, error) {
 	r := wire.NewReader(body)
-	f := r.Fields("delay", 3)
+	f := r.Fields("delay", 4)
 	s := Status{Reason: r.Text(wire.MaxReason)}
 	s.Grants = s.Reason == "" // the encoding has no Grants flag; an empty Reason implies it
 	if known, left := r.Bool(), wire.DecodeTTL(r); known {
 		s.End = now.Add(left)
 	}
-	s.LacksPage = f.More() && r.Bool()
+	s.HasUnknownLocks = r.Bool()
 	f.End()
 	return s, r.End()
 }

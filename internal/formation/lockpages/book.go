@@ -42,9 +42,8 @@ type book struct {
 type page struct {
 	number  int
 	entries map[uint64]*entry
-	used    int           // the total size of the entries
-	longest time.Duration // no entry lasts longer
-	removed []*entry      // ended entries that the witness may still have
+	used    int      // the total size of the entries
+	removed []*entry // ended entries that the witness may still have
 	// duplicates are entries that the witness has in this page, and in one that was loaded earlier. A
 	// deposed leader's last write can cause that.
 	duplicates []*entry
@@ -120,7 +119,6 @@ func (e *entry) touch(isNeeded bool) {
 		return
 	}
 	p.changed++
-	p.longest = max(p.longest, e.lasts())
 	if isNeeded {
 		e.needs = p.changed
 	}
@@ -349,13 +347,6 @@ func (b *book) markSaved(p *page, change uint64) {
 		}
 		return e.isStored()
 	})
-	if p.isDirty() {
-		return
-	}
-	p.longest = 0
-	for _, e := range p.entries {
-		p.longest = max(p.longest, e.lasts())
-	}
 }
 
 // markLost notes that the witness may have lost its pages.
@@ -368,13 +359,13 @@ func (b *book) markLost() {
 	}
 }
 
-// extent returns the number of pages that the record must count, and for how long their locks last.
-// The empty pages at the end are left out, so that they don't slow down the next start.
-func (b *book) extent() (pages int, longest time.Duration) {
+// extent returns the number of pages that the record must count. The empty pages at the end are
+// left out, so that they don't slow down the next start.
+func (b *book) extent() (pages int) {
 	for _, p := range b.pages[1:] {
 		if p.exists && (len(p.entries) > 0 || p.isDirty() || !p.isLoaded) {
-			pages, longest = p.number, max(longest, p.longest)
+			pages = p.number
 		}
 	}
-	return pages, longest
+	return pages
 }

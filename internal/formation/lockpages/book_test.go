@@ -232,27 +232,27 @@ func TestALoadedCopyIsNeitherTrustedNorDropped(t *testing.T) {
 
 func TestTheRecordCountsPagesUpToTheLastThatMayHaveALock(t *testing.T) {
 	b := newBook(3)
-	want := func(when string, pages int, longest time.Duration) {
+	want := func(when string, pages int) {
 		t.Helper()
-		if gotPages, gotLongest := b.extent(); gotPages != pages || gotLongest != longest {
-			t.Errorf("%s: got %d pages and %v, want %d and %v", when, gotPages, gotLongest, pages, longest)
+		if got := b.extent(); got != pages {
+			t.Errorf("%s: got %d pages, want %d", when, got, pages)
 		}
 	}
-	want("before loading", 3, 0)
+	want("before loading", 3)
 	for _, p := range b.pages {
 		b.load(p, nil)
 	}
-	want("with empty pages", 0, 0)
+	want("with empty pages", 0)
 	fill(b.pages[2], []*entry{b.put(detached(1, 1, time.Hour), began)})
-	want("with a lock", 2, time.Hour)
+	want("with a lock", 2)
 	added := b.addPage()
 	b.load(added, nil)
 	fill(added, []*entry{b.put(detached(2, 1, 2*time.Hour), began)})
-	want("before a new page exists", 2, time.Hour)
+	want("before a new page exists", 2)
 	b.markSaved(added, added.changed)
-	want("once it does", 4, 2*time.Hour)
+	want("once it does", 4)
 	b.remove(2, began)
-	want("while it still has an ended lock", 4, 2*time.Hour)
+	want("while it still has an ended lock", 4)
 	b.markSaved(added, added.changed)
-	want("after that", 2, time.Hour)
+	want("after that", 2)
 }

@@ -37,12 +37,14 @@
 // write. No leader can measure the time without a cluster. That time only counts as far as the
 // hosts' clocks and the store's clock agree, so that no single clock can free a lock early.
 //
-// # Processes of v1.0.0-rc.8
+// # Unknown locks
 //
-// That release doesn't read pages, so the record also has a wire.Bound that covers them. Nor does
-// it wait for a lock of up to a minute, or understand a refusal. While such a process is a member,
-// and until its locks are stored or have ended, the record therefore isn't whole, and has a bound
-// that this release honors too.
+// A page may be missing, or the record of an earlier release may only say how long some locks last.
+// Any key may then be held, so the next cluster grants nothing until an operator gives those locks
+// up, or that time has passed.
+//
+// A lock that predates the witness was never promised to outlast its cluster, so it is stored as
+// room allows. Until it is, the record isn't whole, and the next cluster also asks the survivors.
 //
 // See tests/model/restore.pml and tests/model/pages.pml.
 package lockpages

@@ -23,18 +23,15 @@ type start struct {
 	found   record.Detached
 	foundAt time.Time // zero until the first heartbeat is stored
 
-	failure    error    // why the pages can't be read, or nil
-	isRestored bool     // the locks in the record and in the intact pages are restored
-	missing    []string // the names of the missing pages, until an operator gives up their locks
-	isOpen     bool     // the record may describe this cluster
+	failure    error // why the pages can't be read, or nil
+	isRestored bool  // the locks in the record and in the intact pages are restored
+	unknown    error // why any key may be held, until that has passed or an operator gives up
+	isOpen     bool  // the record may describe this cluster
 
 	lastInherited uint64 // no lock with a higher token is in an earlier term's pages
 
-	shortEnd time.Time  // when the earlier cluster's short locks have expired
-	bound    wire.Bound // as of foundAt
+	shortEnd time.Time // when the earlier cluster's short locks have expired
 }
-
-func (s *start) boundLeft() wire.Bound { return s.bound.After(time.Since(s.foundAt)) }
 
 // begin notes that the witness has stored a heartbeat with d.
 func (k *Keeper) begin(d record.Detached) {
@@ -46,9 +43,6 @@ func (k *Keeper) begin(d record.Detached) {
 	s, view := &k.start, k.term.View()
 	s.found, s.foundAt = d, time.Now()
 	date, _ := k.witness.Dates()
-	if s.bound = d.Earlier; d.Cluster != view.Cluster() {
-		s.bound = d.BoundAt(date)
-	}
 	if isNew(view) {
 		s.shortEnd = s.foundAt.Add(d.Short - d.Idle(date))
 	}
@@ -95,16 +89,14 @@ func (k *Keeper) inherit(ctx context.Context) error {
 		k.open(record.Detached{}, []loadedPage{{}})
 		return nil
 	}
-	if d.MayHidePages() {
-		if err := k.retry(ctx, func() (err error) { d, err = k.findHiddenPages(ctx, d); return err }); err != nil {
-			return err
-		}
-	}
 	pages, err := k.loadAll(ctx, d)
 	if err != nil {
 		return err
 	}
-	if err := k.restore(ctx, d, pages); err != nil {
+	if err := k.restore(ctx, pages); err != nil {
+		return err
+	}
+	if err := k.awaitUnknown(ctx, d, pages); err != nil {
 		return err
 	}
 	k.open(d, pages)
@@ -123,23 +115,6 @@ func (k *Keeper) retry(ctx context.Context, call func() error) error {
 			return err
 		}
 	}
-}
-
-// findHiddenPages returns d with the series and the number of pages that v1.0.0-rc.8 has dropped.
-// If that release has led since, the pages may have locks that have ended, but its bound would
-// block their keys too.
-func (k *Keeper) findHiddenPages(ctx context.Context, d record.Detached) (record.Detached, error) {
-	for d.Pages < record.MaxPages {
-		var page record.Page
-		var version string
-		refusal, err := k.probe(ctx, func() (err error) { page, version, err = k.witness.LoadPage(ctx, d.Pages+1); return err })
-		if err != nil || refusal != nil || version == "" || page.Series != cmp.Or(d.Series, page.Series) {
-			return d, err
-		}
-		d.Pages, d.Series, d.Uptime = d.Pages+1, page.Series, max(d.Uptime, page.Uptime)
-		k.locked(func() { k.record.zero = time.Now().Add(-d.Uptime) })
-	}
-	return d, nil
 }
 
 // loadAll reads the pages of d concurrently. The record itself is page 0.
@@ -175,38 +150,59 @@ func (k *Keeper) loadAll(ctx context.Context, d record.Detached) ([]loadedPage, 
 	return pages, k.retry(ctx, func() error { return k.confirm(ctx) })
 }
 
-// restore commits the locks of the given pages. If a page is missing, it then blocks until an
-// operator gives up that page's locks.
-func (k *Keeper) restore(ctx context.Context, d record.Detached, pages []loadedPage) error {
+// restore commits the locks of the given pages.
+func (k *Keeper) restore(ctx context.Context, pages []loadedPage) error {
 	var locks []wire.Restored
+	for _, p := range pages {
+		locks = append(locks, p.copies...)
+	}
+	if len(locks) == 0 {
+		return nil
+	}
+	if err := k.await(ctx, func() (bool, error) { return k.term.View().Open(), nil }); err != nil {
+		return err
+	}
+	return k.term.Restore(ctx, locks)
+}
+
+// awaitUnknown follows restore. If d and its pages lack some of the earlier cluster's locks, it
+// blocks until those have expired, or an operator gives them up. A missing page has no expiry.
+func (k *Keeper) awaitUnknown(ctx context.Context, d record.Detached, pages []loadedPage) error {
 	var missing []string
 	for n, p := range pages {
-		locks = append(locks, p.copies...)
 		if p.isMissing {
 			missing = append(missing, record.PageName(k.group, n))
 		}
 	}
-	if len(locks) > 0 {
-		if err := k.await(ctx, func() (bool, error) { return k.term.View().Open(), nil }); err != nil {
-			return err
-		}
-		// Only a whole record shows that no process of v1.0.0-rc.8 is about to return.
-		if d.IsWhole && !k.witness.HasOldMember() {
-			k.term.TryFormat(raftfsm.StandInVersion)
-		}
-		if err := k.term.Restore(ctx, locks); err != nil {
-			return err
-		}
+	earliest, latest := k.witness.Dates()
+	left := d.UnknownFor(earliest)
+	expiry := time.Now().Add(left)
+	var unknown error
+	switch {
+	case len(missing) > 0:
+		unknown = missingError(missing)
+	case left > 0:
+		unknown = boundError(latest.Add(left))
 	}
 	k.locked(func() {
-		k.start.isRestored, k.start.missing = true, missing
-		k.start.found.IsWhole = d.IsWhole && len(missing) == 0
+		k.start.isRestored, k.start.unknown = true, unknown
+		k.start.found.IsWhole = d.IsWhole && unknown == nil
 		k.notifyLocked()
 	})
-	if len(missing) > 0 {
-		k.logger.Error("this cluster grants no locks: " + missingError(missing).Error())
+	if unknown != nil {
+		k.logger.Error("this cluster grants no locks: " + unknown.Error())
 	}
-	return k.await(ctx, func() (bool, error) { return len(k.start.missing) == 0, nil })
+	return k.await(ctx, func() (bool, error) {
+		if len(missing) == 0 && !time.Now().Before(expiry) {
+			k.start.unknown = nil
+		}
+		return k.start.unknown == nil, nil
+	})
+}
+
+func boundError(end time.Time) error {
+	return fmt.Errorf("the previous cluster may have left detached locks and cooldowns that it didn't store, and that last until %s; "+
+		"once their work has stopped, run Reform to go on sooner", end.UTC().Format(time.RFC3339))
 }
 
 func missingError(names []string) error {
@@ -251,13 +247,9 @@ func (k *Keeper) open(d record.Detached, loaded []loadedPage) {
 	}
 	k.book.takeArrivals() // those aren't new
 	r := &k.record
-	r.hasOldMember = k.witness.HasOldMember()
 	r.series = cmp.Or(d.Series, wire.NewUUID())
 	if d.Cluster == view.Cluster() { // callers may rely on an earlier leader's word
 		r.short.note(d.Short, now)
-	}
-	if !k.book.isLoaded() {
-		r.long.note(millis(d.Unnamed.Long), now)
 	}
 }
 
@@ -277,8 +269,8 @@ func (k *Keeper) AwaitRestore(ctx context.Context) (w Wait) {
 			w = Wait{Reason: errors.New("the previous cluster's short detached locks and cooldowns must expire first; no action is needed")}
 		case s.isOpen:
 			w = Wait{}
-		case len(s.missing) > 0:
-			w = Wait{missingError(s.missing), true}
+		case s.unknown != nil:
+			w = Wait{s.unknown, true}
 		case failure != nil:
 			w = Wait{fmt.Errorf("the previous cluster's detached locks and cooldowns must be restored first: %w", failure), true}
 		default:
@@ -289,14 +281,11 @@ func (k *Keeper) AwaitRestore(ctx context.Context) (w Wait) {
 	return w
 }
 
-// Missing returns an error that names the missing pages which the cluster is waiting for, or nil.
-func (k *Keeper) Missing() error {
+// UnknownLocks returns an error that says which unknown locks the cluster is waiting for, or nil.
+func (k *Keeper) UnknownLocks() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if len(k.start.missing) == 0 {
-		return nil
-	}
-	return missingError(k.start.missing)
+	return k.start.unknown
 }
 
 // ShortLocksEnd returns when the earlier cluster's short locks will have expired. It is zero until
@@ -317,28 +306,12 @@ func (k *Keeper) AwaitInherited(ctx context.Context) (isWhole bool, _ error) {
 	return isWhole, err
 }
 
-// Bound returns what remains of the bound that the cluster has inherited, and whether it is known.
-func (k *Keeper) Bound() (_ wire.Bound, isKnown bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.start.boundLeft(), !k.start.foundAt.IsZero()
-}
-
 // GiveUp acts on an operator's word that no holder of an unknown lock is still working. It ends the
-// wait for missing pages or, after the grace period, for the bound. It reports whether there was
-// one.
+// wait for them, and reports whether there was one.
 func (k *Keeper) GiveUp() (hadWait bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	s := &k.start
-	switch {
-	case len(s.missing) > 0:
-		s.missing = nil
-	case s.boundLeft().Left() > 0 && !isNew(k.term.View()):
-		s.bound = wire.Bound{}
-	default:
-		return false
-	}
+	hadWait, k.start.unknown = k.start.unknown != nil, nil
 	k.notifyLocked()
-	return true
+	return hadWait
 }

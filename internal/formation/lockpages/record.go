@@ -18,26 +18,24 @@ const (
 	// needs no early heartbeats. It outlasts wire.CoveredFor even on a caller's slow clock.
 	peakMemory = wire.CoveredFor/4*5 + 10*time.Second
 
-	// The record is the quickest place for a lock, and the only one that v1.0.0-rc.8 reads. But it is
-	// large, and constant heartbeats would crowd out its other writers. It therefore only attracts
-	// long locks while they are rare: one per rareInterval on average, or rareBurst at once.
+	// The record is the quickest place for a lock. But it is large, and constant heartbeats would
+	// crowd out its other writers. It therefore only attracts long locks while they are rare: one per
+	// rareInterval on average, or rareBurst at once.
 	rareInterval = time.Second
 	rareBurst    = 12
 )
 
 // A promise is what a record says about the locks that it doesn't name.
 type promise struct {
-	short    time.Duration // as in record.Detached
-	long     time.Duration // no lock in a page or in no place lasts longer
-	unstored time.Duration // no owed lock lasts longer
-	pages    int
+	short time.Duration // as in record.Detached
+	pages int
 }
 
 func (p promise) covers(other promise) bool { return p.lowest(other) == other }
 
 // lowest returns what both p and other promise.
 func (p promise) lowest(other promise) promise {
-	return promise{min(p.short, other.short), min(p.long, other.long), min(p.unstored, other.unstored), min(p.pages, other.pages)}
+	return promise{min(p.short, other.short), min(p.pages, other.pages)}
 }
 
 // recordState is what the Keeper knows about the heartbeats. Keeper.mu guards it.
@@ -49,16 +47,15 @@ type recordState struct {
 	isStamped bool
 	uptime    time.Duration // in the latest stored heartbeat
 
-	short, long peak[time.Duration]
-	pages       peak[int]
+	short peak[time.Duration]
+	pages peak[int]
 
 	pending []*statement // the heartbeats that may yet be stored, oldest first
 	latest  statement    // the latest heartbeat
 	stored  promise      // what the record promises, whichever of the pending heartbeats is stored
 
-	hasOldMember bool
-	isRequested  bool      // the record's locks have asked for the next heartbeat
-	busyUntil    time.Time // when the long locks so far would have arrived at one per rareInterval
+	isRequested bool      // the record's locks have asked for the next heartbeat
+	busyUntil   time.Time // when the long locks so far would have arrived at one per rareInterval
 }
 
 // A statement is what one heartbeat says.
@@ -86,25 +83,17 @@ func (r *recordState) countLocks(n int, now time.Time) {
 // promiseLocked returns what the next heartbeat must promise.
 func (k *Keeper) promiseLocked(now time.Time) promise {
 	r := &k.record
-	pages, longest := k.book.extent()
-	unstored := k.longestUnstoredLocked()
-	r.pages.note(pages, now)
-	r.long.note(roundUp(max(longest, unstored), time.Minute), now)
-	return promise{short: r.short.at(now), long: r.long.at(now), unstored: unstored, pages: r.pages.at(now)}
+	r.pages.note(k.book.extent(), now)
+	return promise{short: r.short.at(now), pages: r.pages.at(now)}
 }
 
-// longestUnstoredLocked returns how long the owed locks last that the record doesn't have yet. It
-// forgets the others.
-func (k *Keeper) longestUnstoredLocked() (longest time.Duration) {
-	for id, e := range k.owed {
+// hasOwedLocked reports whether the witness still lacks an owed lock. It forgets the others.
+func (k *Keeper) hasOwedLocked() bool {
+	maps.DeleteFunc(k.owed, func(_ uint64, e *entry) bool {
 		isInRecord := e.page != nil && e.page.number == 0
-		if e.hasEnded || isInRecord || e.isStored() {
-			delete(k.owed, id)
-		} else {
-			longest = max(longest, roundUp(e.lasts(), time.Minute))
-		}
-	}
-	return longest
+		return e.hasEnded || isInRecord || e.isStored()
+	})
+	return len(k.owed) > 0
 }
 
 func roundUp(d, unit time.Duration) time.Duration { return (d + unit - 1).Truncate(unit) }
@@ -119,10 +108,8 @@ func (k *Keeper) requestHeartbeatLocked() {
 		k.witness.RequestHeartbeat(true)
 	case r.latest.change < k.book.pages[0].changed && !r.isRequested:
 		r.isRequested = true
-		isFlooded := !r.areLocksRare(time.Now()) && (r.hasOldMember || k.calls.isAtLimit(k.book))
+		isFlooded := !r.areLocksRare(time.Now()) && k.calls.isAtLimit(k.book)
 		k.witness.RequestHeartbeat(!isFlooded)
-	case next.unstored < r.latest.unstored: // the bound would block free keys in the next cluster
-		k.witness.RequestHeartbeat(false)
 	}
 }
 
@@ -130,7 +117,6 @@ func (k *Keeper) requestHeartbeatLocked() {
 // is stored. The cluster may go on granting for the given lease. isInGrace is true until the
 // heartbeat that precedes the first grant.
 func (k *Keeper) ForHeartbeat(was record.Detached, lease time.Duration, isInGrace bool) (d record.Detached, stored func()) {
-	hasOldMember := k.witness.HasOldMember()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.book == nil {
@@ -138,7 +124,6 @@ func (k *Keeper) ForHeartbeat(was record.Detached, lease time.Duration, isInGrac
 		return d, func() { k.begin(d) }
 	}
 	r, now := &k.record, time.Now()
-	r.hasOldMember = hasOldMember
 	if r.isStamped && (was.Series != r.series || was.Uptime < r.uptime) {
 		r.isStamped, r.stored = false, promise{}
 		k.book.markLost()
@@ -158,9 +143,6 @@ func (k *Keeper) ForHeartbeat(was record.Detached, lease time.Duration, isInGrac
 
 	d = k.describeLocked(s.promise, lease, now)
 	d.Short = max(d.Short, k.start.shortEnd.Sub(now))
-	if hasOldMember {
-		d.Unnamed.Short, d.Unstored.Short = wire.BoundShortLimit.Milliseconds(), wire.BoundShortLimit.Milliseconds()
-	}
 	// Survivors may yet report locks that the earlier record lacked.
 	d.IsWhole = d.IsWhole && (k.start.found.IsWhole || !isInGrace)
 	return d, func() { k.acknowledge(s) }
@@ -176,7 +158,7 @@ func (k *Keeper) withoutBookLocked(was record.Detached, lease time.Duration, isI
 	_, date := k.witness.Dates()
 	switch {
 	case view.Durable() && k.start.isOpen && !isInGrace:
-		return record.Detached{Cluster: view.Cluster(), Until: date.Add(lease), Earlier: k.start.boundLeft()}
+		return record.Detached{Cluster: view.Cluster(), Until: date.Add(lease)}
 	case was.Cluster == view.Cluster():
 		was.Until = date.Add(lease)
 	}
@@ -189,9 +171,8 @@ func (k *Keeper) describeLocked(p promise, lease time.Duration, now time.Time) r
 	named := k.book.pages[0].content(now)
 	return record.Detached{
 		Cluster: k.term.View().Cluster(), Until: date.Add(lease), Named: append(named.Held, named.Timed...),
-		Unnamed: wire.Bound{Short: p.short.Milliseconds(), Long: p.long.Milliseconds()}, Earlier: k.start.boundLeft(),
 		Short: p.short, Pages: p.pages, Stamp: k.record.stamp(now), Date: date,
-		Unstored: wire.Bound{Long: p.unstored.Milliseconds()}, IsWhole: p.unstored == 0 && !k.record.hasOldMember,
+		IsWhole: !k.hasOwedLocked(),
 	}
 }
 

@@ -61,11 +61,7 @@ func (k *Keeper) Last() record.Detached {
 	fill(k.book.pages[0], k.book.waiting())
 
 	now, view := time.Now(), k.term.View()
-	p := promise{unstored: k.longestUnstoredLocked()}
-	p.pages, p.long = k.book.extent()
-	if p.long = max(p.long, p.unstored); !k.book.isLoaded() {
-		p.long = max(p.long, k.record.long.at(now))
-	}
+	p := promise{pages: k.book.extent()}
 	for l := range view.AllOutlasting {
 		e := k.book.live(l.Fence)
 		switch lasts := millis(l.Lasts()); {

@@ -77,8 +77,8 @@ type Startup struct {
 	HasLeader bool
 	// AwaitsGraceEnd means that the leader has announced when its grace period ends, and that time is
 	// still in the future.
-	AwaitsGraceEnd bool
-	LacksPage      bool // the leader waits for an operator, because the witness has lost a page
+	AwaitsGraceEnd  bool
+	HasUnknownLocks bool // the leader waits for Reform
 	// AwaitsNotice means that the record was missing, and a cluster will start after a wait. That
 	// is a first start rather than an outage, so the processes that it replaces should keep running.
 	AwaitsNotice bool
@@ -114,7 +114,7 @@ func (s Startup) Verdict() StartupVerdict {
 	isReadable := s.Record != RecordUnreadable
 	missesTwoBeats := s.NoHeartbeatFor >= 2*s.HeartbeatInterval
 	switch {
-	case s.HasLeader && s.LacksPage:
+	case s.HasLeader && s.HasUnknownLocks:
 		return LocksAreDown
 	// Wait for readiness even if heartbeats have stopped, because the leader's lease is still valid.
 	case s.HasLeader && s.Record != RecordVacant:

@@ -18,10 +18,9 @@ const maxShortCalls = 32
 
 // shortCalls sends short calls to a remote leader, in batches when there are many.
 type shortCalls struct {
-	ctx      context.Context // cancelled when the node stops
-	spawn    func(func()) bool
-	send     func(ctx context.Context, kind uint8, body []byte) ([]byte, error)
-	canBatch func() bool
+	ctx   context.Context // cancelled when the node stops
+	spawn func(func()) bool
+	send  func(ctx context.Context, kind uint8, body []byte) ([]byte, error)
 
 	slots base.Semaphore
 	// waiting is unbuffered, so the callers themselves form the queue, and one that gives up leaves
@@ -41,11 +40,9 @@ type batchResult struct {
 	err error
 }
 
-func newShortCalls(
-	ctx context.Context, spawn func(func()) bool, send func(context.Context, uint8, []byte) ([]byte, error), canBatch func() bool,
-) *shortCalls {
+func newShortCalls(ctx context.Context, spawn func(func()) bool, send func(context.Context, uint8, []byte) ([]byte, error)) *shortCalls {
 	return &shortCalls{
-		ctx: ctx, spawn: spawn, send: send, canBatch: canBatch,
+		ctx: ctx, spawn: spawn, send: send,
 		slots: make(base.Semaphore, maxShortCalls), waiting: make(chan waitingCall),
 	}
 }
@@ -87,9 +84,6 @@ func (s *shortCalls) callAlone(ctx context.Context, c wire.BatchedCall) ([]byte,
 // gather returns first and as many of the waiting calls as may join it.
 func (s *shortCalls) gather(first waitingCall) []waitingCall {
 	batch := []waitingCall{first}
-	if !s.canBatch() {
-		return batch
-	}
 	for len(batch) < wire.MaxBatchCalls {
 		select {
 		case next := <-s.waiting:

@@ -47,10 +47,10 @@ func (l *echoLeader) send(ctx context.Context, kind uint8, body []byte) ([]byte,
 }
 
 // callAll makes n concurrent calls, and returns how many got their own body back.
-func (l *echoLeader) callAll(t *testing.T, n int, kind uint8, canBatch bool, ctxOf func(i int) context.Context) int {
+func (l *echoLeader) callAll(t *testing.T, n int, kind uint8, ctxOf func(i int) context.Context) int {
 	var goroutines sync.WaitGroup
 	spawn := func(f func()) bool { goroutines.Go(f); return true }
-	s := newShortCalls(t.Context(), spawn, l.send, func() bool { return canBatch })
+	s := newShortCalls(t.Context(), spawn, l.send)
 	var answered atomic.Int64
 	for i := range n {
 		goroutines.Go(func() {
@@ -80,20 +80,18 @@ func TestShortCalls(t *testing.T) {
 	for name, c := range map[string]struct {
 		leader            *echoLeader
 		kind              uint8
-		canBatch          bool
 		answered, batches int
 	}{
-		"waiting calls share a slot":           {new(echoLeader), wire.CallHolders, true, n, fullBatches},
-		"an older leader gets no batch":        {new(echoLeader), wire.CallHolders, false, n, 0},
-		"a call with a long reply stays alone": {new(echoLeader), wire.CallJobs, true, n, 0},
+		"waiting calls share a slot":           {new(echoLeader), wire.CallHolders, n, fullBatches},
+		"a call with a long reply stays alone": {new(echoLeader), wire.CallJobs, n, 0},
 		"an unanswered call is repeated": {
-			&echoLeader{answers: func(body []byte) bool { return body[len(body)-1] != '7' }}, wire.CallHolders, true, n, fullBatches,
+			&echoLeader{answers: func(body []byte) bool { return body[len(body)-1] != '7' }}, wire.CallHolders, n, fullBatches,
 		},
-		"a failed batch fails its calls": {&echoLeader{err: errors.New("lost")}, wire.CallHolders, true, maxShortCalls, fullBatches},
+		"a failed batch fails its calls": {&echoLeader{err: errors.New("lost")}, wire.CallHolders, maxShortCalls, fullBatches},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				answered := c.leader.callAll(t, n, c.kind, c.canBatch, func(int) context.Context { return t.Context() })
+				answered := c.leader.callAll(t, n, c.kind, func(int) context.Context { return t.Context() })
 				if batches := int(c.leader.batches.Load()); answered != c.answered || batches != c.batches {
 					t.Errorf("%d calls were answered with %d batches, want %d with %d", answered, batches, c.answered, c.batches)
 				}
@@ -108,7 +106,7 @@ func TestACallerCannotCancelItsBatch(t *testing.T) {
 		const n = maxShortCalls + wire.MaxBatchCalls
 		impatient, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
 		defer cancel()
-		answered := new(echoLeader).callAll(t, n, wire.CallQuery, true, func(i int) context.Context {
+		answered := new(echoLeader).callAll(t, n, wire.CallQuery, func(i int) context.Context {
 			if i == maxShortCalls {
 				return impatient
 			}

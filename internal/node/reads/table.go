@@ -68,7 +68,7 @@ func New(cfg Config) *Table {
 		cfg: &cfg, streams: newStreams(&cfg), listings: make(base.Semaphore, leader.MaxListings),
 		rosterReads: make(base.Semaphore, maxRosterReads), grantQueries: make(base.Semaphore, maxGrantQueries),
 	}
-	t.shortCalls = newShortCalls(cfg.Life.Context(), cfg.Life.Go, t.askRemoteLeader, t.leaderHandlesBatches)
+	t.shortCalls = newShortCalls(cfg.Life.Context(), cfg.Life.Go, t.askRemoteLeader)
 	return t
 }
 
@@ -92,11 +92,4 @@ func (t *Table) askRemoteLeader(ctx context.Context, kind uint8, body []byte) ([
 		return conn.Call(ctx, kind, body)
 	}
 	return t.cfg.Host.AskLeader(ctx, kind, body)
-}
-
-// leaderHandlesBatches reports whether this process is connected to a leader that knows
-// wire.CallBatch.
-func (t *Table) leaderHandlesBatches() bool {
-	conn := t.cfg.Peers.LeaderConn()
-	return conn != nil && conn.PeerRevision() >= wire.BatchRevision
 }

@@ -13,32 +13,21 @@ import (
 // MaxNamed is the room for locks in the record itself, in bytes. In base64, that is 3 KiB.
 const MaxNamed = 2304
 
-// oneClockMargin is how far the date in a record without a Series may be behind, because
-// v1.0.0-rc.8 takes it from the writer's clock alone.
-const oneClockMargin = time.Minute
-
 // Detached describes the locks that outlast a cluster. The zero value means that there are none.
-//
-// v1.0.0-rc.8 only knows the fields of the first group, and drops the others when it writes.
 type Detached struct {
 	Cluster wire.UUID // the cluster that has the locks
 	// Until is the latest time at which the cluster could grant or extend a lock without writing
 	// another heartbeat. The durations in the record count from then.
 	Until time.Time
 	Named []wire.Restored // the locks in the record itself
-	// Unnamed covers all other locks. Only a reader that finds no Series needs it.
-	Unnamed wire.Bound
-	// Earlier is the bound that the cluster has inherited, and for which its own callers must wait.
-	Earlier wire.Bound
-
-	Short time.Duration // how long the short locks may last
-	Pages int           // the other long locks are in the pages from 1 to this number
+	Short time.Duration   // how long the short locks may last
+	Pages int             // the other long locks are in the pages from 1 to this number
 	Stamp
 	Date time.Time // when the series had the Stamp's uptime
-	// Unstored covers the locks that v1.0.0-rc.8 has handed out, and that are in no page.
-	Unstored wire.Bound
 	// IsWhole means that the record and its pages have every long lock that a caller has learned of.
 	IsWhole bool
+
+	bounds bounds // only in a record of an earlier release
 }
 
 // A Stamp tells how old a page is without trusting a date.
@@ -68,42 +57,30 @@ func (d Detached) UptimeAt(now time.Time) time.Duration {
 	return d.Uptime + max(0, now.Sub(d.Date))
 }
 
-// BoundAt returns the bound that the next cluster inherits. now is as for Idle.
-func (d Detached) BoundAt(now time.Time) wire.Bound {
-	unknown := d.Unstored
-	if d.Series.IsZero() {
-		unknown = d.Unnamed
-	}
-	return d.Earlier.After(d.Idle(now)).Merge(unknown.After(d.Idle(now)))
-}
-
-// MayHidePages reports whether v1.0.0-rc.8 may have dropped the number of pages.
-func (d Detached) MayHidePages() bool { return d.Series.IsZero() && d.Unnamed.Long > 0 }
-
 // withoutPages returns what remains valid of d when heartbeats have stopped updating it, or when it
 // is only a process's old copy of a deleted record. The pages may have changed or gone since.
 func (d Detached) withoutPages() Detached {
 	if d.Series.IsZero() {
 		return d
 	}
-	return Detached{Cluster: d.Cluster, Until: d.Until, Unnamed: d.Unstored, Earlier: d.Earlier, Short: d.Short}
+	return Detached{Cluster: d.Cluster, Until: d.Until, Short: d.Short, bounds: bounds{unnamed: d.bounds.unlisted, earlier: d.bounds.earlier}}
 }
 
 // storedDetached is the JSON form of Detached. Durations are in ms.
 type storedDetached struct {
-	Cluster string     `json:"cluster"`
-	Until   int64      `json:"until"`          // in Unix seconds
-	Named   []byte     `json:"named,omitzero"` // as wire.EncodeRestored writes them
-	Unnamed wire.Bound `json:"unnamed,omitzero"`
-	Earlier wire.Bound `json:"earlier,omitzero"`
+	Cluster string `json:"cluster"`
+	Until   int64  `json:"until"`          // in Unix seconds
+	Named   []byte `json:"named,omitzero"` // as wire.EncodeRestored writes them
+	Unnamed bound  `json:"unnamed,omitzero"`
+	Earlier bound  `json:"earlier,omitzero"`
 
-	Short    int64      `json:"short,omitzero"`
-	Pages    int        `json:"pages,omitzero"`
-	Series   string     `json:"series,omitzero"`
-	Uptime   int64      `json:"uptime,omitzero"`
-	Date     int64      `json:"date,omitzero"` // in Unix milliseconds
-	Unstored wire.Bound `json:"unlisted,omitzero"`
-	IsWhole  bool       `json:"whole,omitzero"`
+	Short    int64  `json:"short,omitzero"`
+	Pages    int    `json:"pages,omitzero"`
+	Series   string `json:"series,omitzero"`
+	Uptime   int64  `json:"uptime,omitzero"`
+	Date     int64  `json:"date,omitzero"` // in Unix milliseconds
+	Unlisted bound  `json:"unlisted,omitzero"`
+	IsWhole  bool   `json:"whole,omitzero"`
 }
 
 func (d Detached) stored() *storedDetached {
@@ -112,8 +89,8 @@ func (d Detached) stored() *storedDetached {
 	}
 	s := &storedDetached{
 		Cluster: idText(d.Cluster), Until: d.Until.Add(time.Second - 1).Unix(), Named: encodeLocks(d.Named),
-		Unnamed: d.Unnamed, Earlier: d.Earlier, Short: d.Short.Milliseconds(), Pages: d.Pages,
-		Series: idText(d.Series), Uptime: d.Uptime.Milliseconds(), Unstored: d.Unstored, IsWhole: d.IsWhole,
+		Unnamed: d.bounds.unnamed, Earlier: d.bounds.earlier, Short: d.Short.Milliseconds(), Pages: d.Pages,
+		Series: idText(d.Series), Uptime: d.Uptime.Milliseconds(), Unlisted: d.bounds.unlisted, IsWhole: d.IsWhole,
 	}
 	if !d.Date.IsZero() {
 		s.Date = d.Date.Add(time.Millisecond - 1).UnixMilli()
@@ -126,9 +103,9 @@ func (s *storedDetached) decode() (d Detached, err error) {
 		return d, nil
 	}
 	d = Detached{
-		Until: time.Unix(s.Until, 0), Unnamed: s.Unnamed, Earlier: s.Earlier,
+		Until: time.Unix(s.Until, 0), bounds: bounds{s.Unnamed, s.Earlier, s.Unlisted},
 		Short: min(millis(s.Short), wire.ShortLimit), Pages: min(max(0, s.Pages), MaxPages),
-		Stamp: Stamp{Uptime: millis(s.Uptime)}, Unstored: s.Unstored, IsWhole: s.IsWhole,
+		Stamp: Stamp{Uptime: millis(s.Uptime)}, IsWhole: s.IsWhole,
 	}
 	if s.Date > 0 {
 		d.Date = time.UnixMilli(s.Date)

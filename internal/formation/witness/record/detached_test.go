@@ -22,9 +22,9 @@ func withPages() Record {
 	l.Holder, l.Since = "web-1", 1234
 	r.Detached = Detached{
 		Cluster: wire.UUID{1}, Until: until, Named: []wire.Restored{l},
-		Unnamed: wire.Bound{Short: 1000, Long: 900_000}, Earlier: wire.Bound{Long: 200_000, Age: 20_000},
-		Short: time.Second, Pages: 3, Stamp: Stamp{Series: wire.UUID{2}, Uptime: time.Hour}, Date: until.Add(-20 * time.Second),
-		Unstored: wire.Bound{Short: 60_000}, IsWhole: true,
+		bounds: bounds{unnamed: bound{Short: 1000, Long: 900_000}, earlier: bound{Long: 200_000, Age: 20_000}, unlisted: bound{Short: 60_000}},
+		Short:  time.Second, Pages: 3, Stamp: Stamp{Series: wire.UUID{2}, Uptime: time.Hour}, Date: until.Add(-20 * time.Second),
+		IsWhole: true,
 	}
 	return r
 }
@@ -68,30 +68,29 @@ func TestHostileDescriptionsOfLocks(t *testing.T) {
 
 func TestWhatAReaderInherits(t *testing.T) {
 	ofRC8, err := decodeDetached(`"margins":[30000],"unnamed":{"short":60000,"long":90000},"earlierMargin":5000`)
-	if err != nil || ofRC8.IsWhole || !ofRC8.MayHidePages() {
-		t.Fatalf("got %+v, %v, want a description that isn't whole, and may hide pages", ofRC8, err)
+	if err != nil || ofRC8.IsWhole {
+		t.Fatalf("got %+v, %v, want a description that isn't whole", ofRC8, err)
 	}
-	current := withPages().Detached
-	if onlyShort := (Detached{Unnamed: wire.Bound{Short: 60_000}}); current.MayHidePages() || onlyShort.MayHidePages() {
-		t.Error("MayHidePages() = true with a series or without a long bound, want false")
-	}
+	current, unlisted := withPages().Detached, withPages().Detached
+	unlisted.bounds.earlier = bound{}
 	const minute = time.Minute
 	for name, c := range map[string]struct {
-		d            Detached
-		now          time.Time
-		idle, uptime time.Duration
-		bound        wire.Bound
+		d                     Detached
+		now                   time.Time
+		idle, uptime, unknown time.Duration
 	}{
-		"an unknown date":        {current, time.Time{}, 0, time.Hour, wire.Bound{Short: 60_000, Long: 180_000}},
-		"a clock that is behind": {current, until.Add(-time.Hour), 0, time.Hour, wire.Bound{Short: 60_000, Long: 180_000}},
-		"within the lease":       {current, until, 0, time.Hour + 20*time.Second, wire.Bound{Short: 60_000, Long: 180_000}},
-		"a minute later":         {current, until.Add(minute), minute, time.Hour + 80*time.Second, wire.Bound{Long: 200_000, Age: 80_000}},
-		"pages need no bound":    {current, until.Add(3 * minute), 3 * minute, time.Hour + 200*time.Second, wire.Bound{}},
-		"rc.8 gets a margin":     {ofRC8, until.Add(minute), 0, 0, wire.Bound{Short: 60_000, Long: 90_000}},
-		"after that margin":      {ofRC8, until.Add(2 * minute), minute, 0, wire.Bound{Short: 60_000, Long: 90_000, Age: 60_000}},
+		"an unknown date":         {current, time.Time{}, 0, time.Hour, 3 * minute},
+		"a clock that is behind":  {current, until.Add(-time.Hour), 0, time.Hour, 3 * minute},
+		"within the lease":        {current, until, 0, time.Hour + 20*time.Second, 3 * minute},
+		"a minute later":          {current, until.Add(minute), minute, time.Hour + 80*time.Second, 2 * minute},
+		"pages need no bound":     {current, until.Add(3 * minute), 3 * minute, time.Hour + 200*time.Second, 0},
+		"locks in no page":        {unlisted, time.Time{}, 0, time.Hour, minute},
+		"one clock gets a margin": {ofRC8, until.Add(minute), 0, 0, 90 * time.Second},
+		"after that margin":       {ofRC8, until.Add(2 * minute), minute, 0, 30 * time.Second},
 	} {
-		if idle, uptime, bound := c.d.Idle(c.now), c.d.UptimeAt(c.now), c.d.BoundAt(c.now); idle != c.idle || uptime != c.uptime || bound != c.bound {
-			t.Errorf("%s: got %v idle, %v up and %+v, want %v, %v and %+v", name, idle, uptime, bound, c.idle, c.uptime, c.bound)
+		idle, uptime, unknown := c.d.Idle(c.now), c.d.UptimeAt(c.now), c.d.UnknownFor(c.now)
+		if idle != c.idle || uptime != c.uptime || unknown != c.unknown {
+			t.Errorf("%s: got %v idle, %v up and %v unknown, want %v, %v and %v", name, idle, uptime, unknown, c.idle, c.uptime, c.unknown)
 		}
 	}
 }
@@ -99,12 +98,12 @@ func TestWhatAReaderInherits(t *testing.T) {
 func TestACopyThatIsNoLongerUpdatedListsNoLocks(t *testing.T) {
 	current, ofRC8 := withPages(), example()
 	d := current.Detached
-	ofRC8.Detached = Detached{Cluster: d.Cluster, Until: until, Named: d.Named, Unnamed: d.Unnamed}
+	ofRC8.Detached = Detached{Cluster: d.Cluster, Until: until, Named: d.Named, bounds: bounds{unnamed: d.bounds.unnamed}}
 	for name, c := range map[string]struct {
 		was  Record
 		want Detached
 	}{
-		"with pages":          {current, Detached{Cluster: d.Cluster, Until: until, Unnamed: d.Unstored, Earlier: d.Earlier, Short: d.Short}},
+		"with pages":          {current, Detached{Cluster: d.Cluster, Until: until, Short: d.Short, bounds: bounds{unnamed: d.bounds.unlisted, earlier: d.bounds.earlier}}},
 		"rc.8's stays intact": {ofRC8, ofRC8.Detached},
 	} {
 		seen := ObservedRecord{}.Observe(Result{Record: c.was, Version: "1", At: until})
@@ -125,7 +124,7 @@ func TestACopyThatIsNoLongerUpdatedListsNoLocks(t *testing.T) {
 	}
 }
 
-// The record names no more locks than v1.0.0-rc.8 reads, and the most jobs still fit beside them.
+// The most jobs still fit beside the most locks.
 func TestAFullRecordKeepsItsLocks(t *testing.T) {
 	r, l := withPages(), storedLock("k", wire.MaxTime*time.Millisecond, wire.MaxTime*time.Millisecond)
 	r.Detached.Named = slices.Repeat([]wire.Restored{l}, MaxNamed/SizeOf(l))
