@@ -93,9 +93,8 @@ func TTL(d time.Duration) LockOption {
 // SessionTTL, configure a Witness or a DataDir, or the call fails with ErrInvalid. It fails with
 // ErrLimit if that storage or Config.MaxState is nearly full. The manual covers the [costs].
 //
-// Clusters on loopback, with an explicit Expect of 1 or in distlocktest are exempt, so a call can
-// pass in tests and fail in production. Without storage, they forget the lock if all processes
-// stop.
+// That applies to a single process and on loopback too, because a restart would free the key early.
+// Only distlocktest accepts any duration, so a call can pass there and fail in production.
 //
 // [costs]: https://github.com/godistlock/distlock/blob/main/docs/locks.md#detached-locks
 func Detached(d time.Duration) LockOption {

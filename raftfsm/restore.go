@@ -229,6 +229,10 @@ func (m *machine) newStandIn(l wire.Restored) *request {
 	return r
 }
 
+// IsNew reports whether the cluster has yet to begin granting, so that it can still restore an
+// earlier cluster's locks.
+func (v *View) IsNew() bool { return !v.Open() || v.InGracePeriod() }
+
 // HasStandIn reports whether the lock that had the given token in an earlier cluster is restored,
 // and hasn't ended since.
 func (v *View) HasStandIn(fence uint64) bool { return v.s.moves.Has(move{from: standInOrigin(fence)}) }

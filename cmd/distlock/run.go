@@ -46,7 +46,6 @@ may stay locked for an extra SessionTTL/5, or an extra 2*SessionTTL if distlock 
 A takeover while COMMAND runs can keep KEY locked for up to a minute longer.
 --at-least needs a cluster with a witness or a data directory, and so does a --kill-after of over
 90% of SessionTTL. Other clusters refuse them with exit code 78, and a full witness with 75.
-A cluster on loopback or with DISTLOCK_EXPECT=1 accepts them, but forgets them when it restarts.
 
 SIGTERM, SIGINT and SIGQUIT are forwarded to COMMAND and its children, and the lock is held until
 they all exit. SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH go only to COMMAND. A signal that also hits

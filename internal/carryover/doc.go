@@ -15,8 +15,9 @@
 //   - With a witness, the caller waits after the commit until the witness covers the lock. For a
 //     short lock (wire.ShortLimit), the record only says how long the next grace period must last.
 //     A long one is stored. A command for a job waits for the witness in the same way.
-//   - With neither, a lock that lasts longer than SessionTTL is refused. A cluster on loopback or
-//     one that is meant to have a single process accepts it, and loses it with its last process.
+//   - With neither, a lock that lasts longer than SessionTTL is refused.
+//
+// Only distlocktest and gocronlock are exempt.
 //
 // # Restoring locks
 //

@@ -8,7 +8,6 @@ import (
 
 	"github.com/godistlock/distlock/internal/formation/witness"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -16,22 +15,21 @@ import (
 // state of its own, because all that it knows belongs to the term or to the witness.
 type Handler struct {
 	witness     *witness.Witness
-	peers       *peers.Peers
 	dashboard   Dashboard
-	loopback    bool
 	acceptsLoss bool
 }
 
 // retention returns what term's cluster does about long locks. The leader's settings stand for the
 // cluster's, so that all callers get the same answer.
 func (h *Handler) retention(term *leader.Term) wire.Retention {
-	onLoopback := h.loopback && h.peers.Gossip.Advertised().Addr().IsLoopback()
 	switch view := term.View(); {
 	case view.Durable():
 		return wire.InLog
 	case view.Witnessed():
 		return wire.InWitness
-	case !onLoopback && !h.acceptsLoss:
+	case h.witness.IsConfigured() && view.IsNew(): // the cluster adds it before its first grant
+		return wire.InWitness
+	case !h.acceptsLoss:
 		return wire.Refused
 	case h.witness.IsConfigured(): // the cluster may begin to use it in this term
 		return wire.InWitness

@@ -32,9 +32,7 @@ type Dashboard interface {
 
 // Config holds this package's settings, and its dependencies on the rest of the process.
 type Config struct {
-	// A cluster without storage only accepts long locks if one of these is set.
-	Loopback    bool // the process is bound to loopback; counts if it also advertises such an address
-	AcceptsLoss bool // the process is meant to run alone, or is part of a test
+	AcceptsLoss bool // the process is part of a test, so it accepts long locks without storage
 
 	Life       *base.Lifetime
 	Host       Host
@@ -72,7 +70,7 @@ func New(c Config) Parts {
 			life: c.Life, host: c.Host, leader: link, peers: c.Peers, membership: c.Membership, identity: c.Identity, localRaft: c.LocalRaft,
 			grace: c.Grace, jobs: restorer, dashboard: c.Dashboard, wallClock: c.WallClock, logger: c.Logger,
 		},
-		Handler: &Handler{witness: c.Witness, peers: c.Peers, dashboard: c.Dashboard, loopback: c.Loopback, acceptsLoss: c.AcceptsLoss},
+		Handler: &Handler{witness: c.Witness, dashboard: c.Dashboard, acceptsLoss: c.AcceptsLoss},
 		Jobs:    restorer,
 	}
 }

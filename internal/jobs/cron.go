@@ -77,6 +77,9 @@ func (r *Runner) Cron(ctx context.Context, key string, request session.Request, 
 	c.review = time.NewTicker(firstReview)
 	defer c.review.Stop()
 	err = r.untilLeaving(ctx, func(ctx context.Context) error {
+		if err := r.checkCooldown(ctx, key, request); err != nil {
+			return err
+		}
 		defer c.registration.release(ctx)
 		for !r.cancelled(ctx) {
 			turn, err := c.awaitSchedulerLock(ctx)

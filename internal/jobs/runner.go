@@ -70,6 +70,11 @@ type Runner struct {
 	Reader  Reader
 	Acquire func(context.Context, session.Request) (Lock, error)
 	Force   func(ctx context.Context, key string) error
+	// AdmitCooldown returns an error if the cluster refuses locks with the given cooldown.
+	AdmitCooldown func(context.Context, time.Duration) error
+	// HasStorage is true if this process has a witness or a DataDir. Its cluster may lack them all the
+	// same, until a rolling update has given them to the other voters.
+	HasStorage bool
 	// ClusterID returns the ID of the cluster that this process currently belongs to.
 	ClusterID func() wire.UUID
 	// HeartbeatWanted is signalled to request an early witness heartbeat. It is nil if there is no
@@ -220,19 +225,37 @@ func (r *Runner) cause(ctx context.Context) error {
 	return cmp.Or(context.Cause(ctx), context.Cause(r.Leaving))
 }
 
-// lock acquires key with the options in request. The request is known to be valid, so ErrLimit can
-// only mean that too many other requests are pending, and lock retries until ctx is done.
+// checkCooldown returns an error if the cluster refuses the request's cooldown, and this process
+// brings no cure. A cron job would otherwise only fail at its first tick.
+func (r *Runner) checkCooldown(ctx context.Context, key string, request session.Request) error {
+	if request.Cooldown == 0 || r.HasStorage {
+		return nil
+	}
+	if err := r.AdmitCooldown(ctx, request.Cooldown); err != nil {
+		return fmt.Errorf("job %q: %w", key, err)
+	}
+	return nil
+}
+
+// lock acquires key with the options in request. If the request is refused for a reason that can go
+// away, lock retries until ctx is done.
 func (r *Runner) lock(ctx context.Context, key string, request session.Request) (Lock, error) {
 	request.Keys = []string{key}
 	var repeats base.LogLimiter
 	for {
 		l, err := r.Acquire(ctx, request)
-		if !errors.Is(err, base.ErrLimit) || ctx.Err() != nil {
+		isFull := errors.Is(err, base.ErrLimit) // the request itself is known to be valid
+		awaitsStorage := r.HasStorage && errors.Is(err, session.ErrRefused)
+		switch {
+		case !isFull && !awaitsStorage, ctx.Err() != nil:
 			return l, err
-		}
-		if repeats.Allow(time.Now()) {
+		case !repeats.Allow(time.Now()):
+		case isFull:
 			r.Logger.Warn("job delayed: its lock request is retried; if this persists, reduce usage of the limit named in the error",
 				"key", key, "error", err)
+		default:
+			r.Logger.Warn("job delayed: the cluster cannot store its cooldown yet; "+
+				"finish the rolling update that gives every voter a Witness or a DataDir", "key", key, "error", err)
 		}
 		sleep(ctx, retryInterval)
 	}

@@ -66,6 +66,9 @@ func (r *Runner) Shards(ctx context.Context, key string, n int, request session.
 	s := &sharding{store: st, n: n, request: request, job: job}
 	defer s.endCall()
 	return r.untilLeaving(ctx, func(ctx context.Context) error {
+		if err := r.checkCooldown(ctx, key, request); err != nil {
+			return err
+		}
 		defer s.registration.release(ctx)
 		defer s.wg.Wait()
 		for !r.cancelled(ctx) {

@@ -73,6 +73,9 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 	u := s.unit(key, 0, &s.listener)
 	run := u.restarting(job, func(ctx context.Context) { s.reportLostLock(ctx, u.Current) })
 	return r.untilLeaving(ctx, func(ctx context.Context) error {
+		if err := r.checkCooldown(ctx, key, request); err != nil {
+			return err
+		}
 		defer s.registration.release(ctx)
 		defer s.close(ctx)
 		for !r.cancelled(ctx) {

@@ -285,7 +285,7 @@ func (t *Term) proposeTimers() {
 // cluster. That is possible until the first grant.
 func (t *Term) MayYetRestore(h wire.Handle) bool {
 	v := t.View()
-	return (!v.Open() || v.InGracePeriod()) && !v.HasStandIn(h.Fence)
+	return v.IsNew() && !v.HasStandIn(h.Fence)
 }
 
 // AwaitRestoreOf blocks while MayYetRestore is true.

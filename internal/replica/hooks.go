@@ -35,7 +35,7 @@ type Hooks struct {
 	// yet. The grace period then has no locks to wait for. It may be nil.
 	IsFirstCluster func() bool
 	// AcceptsLongLocks makes a cluster without a witness or a DataDir accept detached locks and
-	// cooldowns of any duration, as it does on loopback.
+	// cooldowns of any duration.
 	AcceptsLongLocks bool
 }
 

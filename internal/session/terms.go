@@ -19,8 +19,15 @@ import (
 // Invariant: a request is only refused by an answer that arrives after it has begun. The cluster
 // may have added a witness since the last one.
 
-// ErrRefused is how the leader refuses an extension by handle. Manager.Extend explains it.
+// ErrRefused means that a lock is too long for a cluster without storage. The Manager returns it as
+// a refusalError.
 var ErrRefused = errors.New("the cluster stores no long locks")
+
+// A refusalError matches ErrRefused, and explains it.
+type refusalError struct{ error }
+
+func (e refusalError) Unwrap() error      { return e.error }
+func (refusalError) Is(target error) bool { return target == ErrRefused }
 
 // terms is what the Manager knows of its cluster's terms, and decides what they allow. Methods with
 // a ttl argument take the SessionTTL. Manager.mu guards the fields that change.
@@ -191,20 +198,20 @@ func (t *terms) refuses(g *Grant, ttl time.Duration) bool {
 }
 
 // mayBeRefused reports whether a cluster without storage refuses to let g outlast its session by d.
-// The grace period covers a SessionTTL. A job's locks end with its work, so a survivor restates
-// those that matter.
+// The grace period covers a SessionTTL. gocronlock's users can't shorten its locks, and it would
+// skip every run.
 func (g *Grant) mayBeRefused(d, ttl time.Duration) bool {
-	return d > ttl && !g.background && !wire.IsGocronKey(g.key)
+	return d > ttl && !wire.IsGocronKey(g.key)
 }
 
 // refusal logs and returns the error for a lock that would outlast its session by d.
 func (t *terms) refusal(d, ttl time.Duration) error {
 	reason := fmt.Sprintf("the expiry and cooldown add up to %v, but this cluster could forget a lock after its SessionTTL of %v", d, ttl)
-	const cures = "give the cluster a Witness or a DataDir"
+	const cures = "give the cluster a Witness or a DataDir (DISTLOCK_DATA_DIR)"
 	if t.refusals.Allow(time.Now()) {
 		t.logger.Error("a long detached lock or cooldown is refused, because nothing would store it; "+cures, "reason", reason)
 	}
-	return fmt.Errorf("%w duration: %s; %s", base.ErrInvalid, reason, cures)
+	return refusalError{fmt.Errorf("%w duration: %s; %s", base.ErrInvalid, reason, cures)}
 }
 
 func (m *Manager) retention() (_ wire.Retention, isKnown bool) {
@@ -213,9 +220,18 @@ func (m *Manager) retention() (_ wire.Retention, isKnown bool) {
 	return m.terms.Retention, m.terms.isKnown
 }
 
-// admitExtension returns an error if the cluster refuses to extend a detached lock to d, including
-// its cooldown. It only blocks if the known terms don't allow that.
-func (m *Manager) admitExtension(ctx context.Context, d time.Duration) error {
+// AdmitCooldown returns an error that matches ErrRefused if the cluster refuses locks with the
+// given cooldown. It blocks until the first session has brought the cluster's SessionTTL.
+func (m *Manager) AdmitCooldown(ctx context.Context, cooldown time.Duration) error {
+	if err := m.AwaitFirstSession(ctx); err != nil {
+		return err
+	}
+	return m.admit(ctx, cooldown)
+}
+
+// admit returns an error if the cluster refuses a lock that outlasts its session by d. It only
+// blocks if the known terms don't allow that.
+func (m *Manager) admit(ctx context.Context, d time.Duration) error {
 	if retention, isKnown := m.retention(); d <= m.lease.ttl() || isKnown && retention != wire.Refused {
 		return nil
 	}
@@ -230,7 +246,7 @@ func (m *Manager) admitExtension(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// noteAccepted notes that the leader has accepted an extension to d, including its cooldown. If the
+// noteAccepted notes that the leader has accepted a lock that outlasts its session by d. If the
 // known terms refuse that, the cluster may have added a witness, for which the caller must wait.
 func (m *Manager) noteAccepted(d time.Duration) {
 	m.mu.Lock()

@@ -36,14 +36,14 @@ func (g *Grant) Extend(ctx context.Context, ttl time.Duration) error {
 	return g.recordExtension(ctx, ttl+g.extras.cooldown)
 }
 
-// admitExtension is Manager.admitExtension for the holder's own grant.
+// admitExtension is Manager.admit for an extension of the holder's own grant.
 func (g *Grant) admitExtension(ctx context.Context, ttl time.Duration) error {
 	if !g.outlasts || !g.wasDetached() || !g.mayBeRefused(ttl+g.extras.cooldown, g.m.lease.ttl()) {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // also ends the child, which g would otherwise keep
-	return g.extendError(g.m.admitExtension(g.Context(ctx), ttl+g.extras.cooldown))
+	return g.extendError(g.m.admit(g.Context(ctx), ttl+g.extras.cooldown))
 }
 
 func (g *Grant) wasDetached() bool {

@@ -17,8 +17,7 @@ type Retention uint8
 const (
 	// InWitness means that the caller must wait for a CallRecord.
 	InWitness Retention = 0
-	// InLog means that the commit is enough. The log is on disk, or the cluster is for development or
-	// for a single process, and accepts losing such locks with its last process.
+	// InLog means that the commit is enough. The log is on disk, or the cluster is part of a test.
 	InLog Retention = 1
 	// Refused means that the cluster has nowhere to store them.
 	Refused Retention = 2

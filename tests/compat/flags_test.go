@@ -84,7 +84,7 @@ func (f facts) addUsage(t *testing.T, dir string, tr *tree) int {
 func TestCommandWorksWithTheOtherVersion(t *testing.T) {
 	withLatest(t, func(t *testing.T, release *tree) {
 		for command, server := range map[*tree]*tree{release: working, working: release} {
-			exe, m := command.command(t, "cmd/distlock"), startCluster(t, server, 1, setup{})[0]
+			exe, m := command.command(t, "cmd/distlock"), startCluster(t, server, 1, setup{durable: true})[0]
 			held := m.lock("key=stock&detached=1h")
 			run(t, exe, "top", m.url())
 			if list := run(t, exe, "ls", m.url(), "sto"); !strings.Contains(list, held.Fence.String()) {

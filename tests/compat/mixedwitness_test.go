@@ -76,6 +76,7 @@ func TestRollbackReleasesWitness(t *testing.T) {
 				// One process without a witness may be a mistake. The leader releases the witness when a
 				// second voter leaves.
 				u.staysClient = witnessURL == "" && i == 0
+				u.lacksStorage = witnessURL == ""
 				m.args = append(m.args, "-witness", witnessURL)
 				u.replace(m, release, prefix+m.name+"/")
 			}

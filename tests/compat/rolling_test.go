@@ -42,7 +42,7 @@ func TestRollingUpdateAndBack(t *testing.T) {
 }
 
 func rollThereAndBack(t *testing.T, release *tree, s setup) {
-	u := &update{t: t, members: startCluster(t, release, 3, s), history: newHistory(t)}
+	u := &update{t: t, members: startCluster(t, release, 3, s), history: newHistory(t), lacksStorage: !s.durable && s.witness == nil}
 	u.load(u.members...)
 	if s.witness != nil {
 		u.members[0].await("the cluster in the record", func() bool { return s.witness.record().Cluster != "" })
@@ -76,13 +76,23 @@ type update struct {
 
 	// staysClient says that the next process gets no vote, so replace does not wait for that.
 	staysClient bool
+	// lacksStorage says that the cluster may refuse long locks.
+	lacksStorage bool
+}
+
+// newStock returns a stock, or nil if the cluster can't store one.
+func (u *update) newStock(m *member, prefix string) *stock {
+	if u.lacksStorage {
+		return nil
+	}
+	return newStock(m, prefix)
 }
 
 // roll replaces a follower, the leader, and the other follower. A roll and its reverse so have a
 // leader of each build with a follower of the other. roll calls check after each process.
 func (u *update) roll(to *tree, check func()) {
 	order := leaderFirst(u.members)
-	inSnapshot := newStock(order[0], to.name+"/")
+	inSnapshot := u.newStock(order[0], to.name+"/")
 	order[0].call("fill", "", nil)
 	for i, m := range []*member{order[1], order[0], order[2]} {
 		u.replace(m, to, fmt.Sprint(to.name, "-", i, "/"))
@@ -100,7 +110,7 @@ func (u *update) roll(to *tree, check func()) {
 func (u *update) replace(m *member, to *tree, prefix string) {
 	others := without(u.members, m)
 	holder, waiter, key := others[0], others[1], prefix+"held"
-	left, held, waited := newStock(m, prefix+"left/"), holder.lock("key="+key), make(chan answer, 1)
+	left, held, waited := u.newStock(m, prefix+"left/"), holder.lock("key="+key), make(chan answer, 1)
 	go func() { waited <- waiter.try("lock", "key="+key) }() // ends with the process at the latest
 	holder.await("the waiter", func() bool {
 		list := holder.locks(key)
@@ -128,7 +138,7 @@ func (u *update) replace(m *member, to *tree, prefix string) {
 		u.t.Errorf("after the fence %d, the waiter gets: %s", held.Fence, a.body)
 	}
 	left.use(m)
-	newStock(m, prefix+"joined/").use(holder)
+	u.newStock(m, prefix+"joined/").use(holder)
 	for _, each := range u.members { // these pages ask the leader
 		each.await("the dashboard", func() bool {
 			return strings.Contains(request(http.MethodGet, each.web, "/overview").body, `"proven":true`) &&

@@ -6,6 +6,7 @@ import (
 )
 
 // stock is a set of locks of every kind that outlive their processes. All keys begin with Prefix.
+// A nil stock has no locks.
 type stock struct {
 	Prefix string
 	Grants map[string]grant // by the name in kinds
@@ -41,6 +42,9 @@ func newStock(m *member, prefix string) *stock {
 // check verifies through m that the locks are unchanged.
 func (s *stock) check(m *member) {
 	m.t.Helper()
+	if s == nil {
+		return
+	}
 	if got := m.locks(s.Prefix); !reflect.DeepEqual(got, s.Listed) {
 		m.t.Errorf("%s lists\n%+v\nand before the update it was\n%+v", m.cmd.Path, got, s.Listed)
 	}
@@ -52,6 +56,9 @@ func (s *stock) check(m *member) {
 // use checks the stock, and then ends some of its locks through their handles.
 func (s *stock) use(m *member) {
 	m.t.Helper()
+	if s == nil {
+		return
+	}
 	s.check(m)
 	s.adopt(m)
 	s.releaseRest(m)

@@ -23,7 +23,7 @@ func TestTryInAGracePeriod(t *testing.T) {
 			if a.status != http.StatusOK && a.status != http.StatusConflict {
 				t.Error("that is neither a grant nor ErrHeld")
 			}
-			caller.lock("key=later&detached=1h")
+			caller.lock("key=later&detached=4s")
 			if list := caller.locks("later"); len(list) != 1 {
 				t.Errorf("got the locks %+v", list)
 			}

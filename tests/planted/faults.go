@@ -40,7 +40,7 @@ var faults = []fault{
 	{"missing-page-is-empty", "internal/formation/lockpages/inherit.go", "if p.isMissing {", "if p.isMissing && !PLANTED {"},
 	{"uncounted-page-counts", "internal/formation/lockpages/callers.go", "e.isStored() && k.record.stored.covers(needed)",
 		"e.isStored() && (PLANTED || k.record.stored.covers(needed))"},
-	{"short-locks-are-not-waited-out", "internal/formation/lockpages/inherit.go", "\tif isNew(view) {", "if isNew(view) && !PLANTED {"},
+	{"short-locks-are-not-waited-out", "internal/formation/lockpages/inherit.go", "\tif view.IsNew() {", "if view.IsNew() && !PLANTED {"},
 	{"short-lock-needs-its-caller", "internal/formation/lockpages/keeper.go", "k.sessionTTL && !k.start.found.IsWhole:", "k.sessionTTL && !k.start.found.IsWhole && !PLANTED:"},
 	{"stale-terms-skip-the-record", "internal/session/terms.go", "\t\tt.isKnown = false\n", "if !PLANTED { t.isKnown = false }\n"},
 	{"clean-end-trusts-an-old-copy", "internal/formation/witness/shutdown.go", "if err := keeper.Flush(ctx); err != nil {",

@@ -185,7 +185,7 @@ func (p *process) join(ctx context.Context, cfg config) error {
 		settings.WitnessTimeout = 3 * waitTimeout // so a test fails if a takeover waits for it
 	}
 	env := testhook.Machine()
-	env.Hooks.AcceptsLongLocks = true // in a namespace too, as on loopback
+	env.Hooks.AcceptsLongLocks = cfg.Witness == "" && cfg.Dir == ""
 	c, err := testhook.Join(ctx, settings, env)
 	if err != nil {
 		return err

@@ -45,7 +45,7 @@ func startOutlasting(w *world.World, n int, store distlock.Witness) outlasting {
 	w.Net.SetDelays(time.Millisecond, 0)
 	o := outlasting{World: w, store: store}
 	if store == nil {
-		w.Add(n, world.DefaultSessionTTL, world.Restarts)
+		w.Add(n, world.DefaultSessionTTL, world.Restarts, world.AcceptsLongLocks)
 	}
 	for len(w.Members) < n {
 		o.newProcess()

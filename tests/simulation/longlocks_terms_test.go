@@ -21,7 +21,7 @@ import (
 func TestVirtualAClusterWithoutStorageRefusesLongLocks(t *testing.T) {
 	const ttl = fixture.DefaultSessionTTL
 	world.Run(t, 1, func(w *world.World) {
-		w.Add(3, world.DefaultSessionTTL, world.RefusesLongLocks)
+		w.Add(3, world.DefaultSessionTTL)
 		w.StartVoters(3)
 		o := outlasting{World: w}
 		client := w.NewMember() // its own settings would accept any duration
@@ -60,31 +60,44 @@ func TestVirtualAClusterWithoutStorageRefusesLongLocks(t *testing.T) {
 		h := o.lock(client, "cools", distlock.Detached(ttl/2), distlock.Cooldown(ttl/2)).Handle()
 		wantRefusal("Cluster.Extend with a cooldown", w.Members[0].Cluster().Extend(w.Until(time.Second), h, ttl))
 		w.Succeeds(o.lock(client, "ttl", distlock.TTL(time.Hour), distlock.Cooldown(ttl)).Extend(w.Until(time.Second), 2*time.Hour))
-
-		ctx, stop := context.WithTimeout(w.T.Context(), time.Minute)
-		defer stop()
-		hasRun := false
-		err = c.RunSingleton(ctx, "mailer", func(context.Context) error { hasRun = true; stop(); return nil }, distlock.Cooldown(time.Hour))
-		if !hasRun {
-			w.Errorf("a job with a long cooldown has not run: %v", err)
-		}
 	})
 }
 
-func TestVirtualALoneProcessAcceptsLongLocks(t *testing.T) {
+func TestVirtualALoneProcessRefusesLongLocks(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
 		m := w.NewMember()
 		m.Config.Expect = 1
-		world.RefusesLongLocks(m)
-		m.Start()
-		outlasting{World: w}.lock(m, "k", distlock.Detached(time.Hour))
+		_, err := m.Start().Lock(w.Until(time.Minute), "k", distlock.Detached(time.Hour))
+		w.WantFailure("Lock", err, "a Witness or a DataDir (DISTLOCK_DATA_DIR)", distlock.ErrInvalid)
+	})
+}
+
+// With Peers, as on Kubernetes, the first cluster only adds its witness as its grace period ends.
+func TestVirtualALongLockAtTheFirstStartWaitsForTheGracePeriod(t *testing.T) {
+	world.Run(t, 1, func(w *world.World) {
+		o := outlasting{World: w, store: distlocktest.NewWitness()}
+		w.Add(3, world.DefaultSessionTTL, world.Restarts, func(m *world.Member) { m.Config.Witness = o.store })
+		var calls sync.WaitGroup
+		for i, m := range w.Members {
+			c := m.Start()
+			calls.Go(func() {
+				if _, err := c.Lock(w.Until(time.Minute), fmt.Sprint("migrate/", i), distlock.Detached(time.Hour)); err != nil {
+					w.Errorf("no other request explains a refusal: %v", err)
+				}
+			})
+		}
+		calls.Wait()
+		o.crashAndRestart(w.Members...)
+		for i, m := range w.Members {
+			o.wantBusy(m, fmt.Sprint("migrate/", i))
+		}
 	})
 }
 
 // The client has been refused before, and keeps its session throughout.
 func TestVirtualLongLocksWorkOnceAWitnessIsAdded(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
-		w.Add(3, world.DefaultSessionTTL, world.RefusesLongLocks)
+		w.Add(3, world.DefaultSessionTTL)
 		w.StartVoters(3)
 		voters, client, store := w.LeaderFirst(), w.NewMember(), distlocktest.NewWitness()
 		client.Config.NoVote, client.Config.Peers = true, w.Peers
@@ -134,7 +147,7 @@ func (o outlasting) addWitness() {
 // Nobody has asked the record to cover this lock.
 func TestVirtualAShortLockIsRecordedEvenIfItsCallerDidNotAsk(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
-		o := startWithoutWitness(w)
+		o := startWithoutWitness(w, world.AcceptsLongLocks)
 		m := o.all[1]
 		o.Unlock(m.Lock("warm-up")) // waits out the grace period
 		end := time.Now().Add(shortExpiry)
@@ -156,7 +169,7 @@ func TestVirtualAnExtensionIsRecordedOnceAWitnessIsAdded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			world.Run(t, 1, func(w *world.World) {
-				o := startWithoutWitness(w, world.RefusesLongLocks)
+				o := startWithoutWitness(w)
 				o.addWitness()
 				m := o.all[1]
 				l := o.lock(m, "k", distlock.Detached(5*time.Second))
@@ -187,7 +200,7 @@ func TestVirtualADetachedLockTakesTwoCommitsAndNoCall(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			world.Run(t, 1, func(w *world.World) {
 				store := distlocktest.NewWitness()
-				w.Add(3, world.DefaultSessionTTL, world.RefusesLongLocks, func(m *world.Member) { c.setUp(m, store) })
+				w.Add(3, world.DefaultSessionTTL, func(m *world.Member) { c.setUp(m, store) })
 				w.StartVoters(3)
 				o := outlasting{World: w}
 				o.awaitGrants(w.Members...)
@@ -246,12 +259,9 @@ func TestVirtualAWitnessOutageStartsNoCooldown(t *testing.T) {
 	}
 }
 
-// Without storage, only gocronlock and test clusters can have long locks.
-func acceptsLongLocks(m *world.Member) { m.Hooks.AcceptsLongLocks = true }
-
 func TestVirtualLocksThatPredateAFullWitnessBlockNoFreeKey(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
-		o, store := startWithoutWitness(w, acceptsLongLocks), newPagedStore()
+		o, store := startWithoutWitness(w, world.AcceptsLongLocks), newPagedStore()
 		store.allow(0)
 		o.store = store
 		locks := o.lockMany(o.all[1], moreThanNamed, 24*time.Hour)

@@ -30,7 +30,8 @@ func (v *Facts) refusedLock() {
 	}
 	v.alarm(grantedBut("long detached locks and cooldowns are refused"), Finding{
 		ID: "long-lock-refused",
-		Text: fmt.Sprintf("A call asked for a detached lock or cooldown of %v, and failed with ErrInvalid. "+
+		Text: fmt.Sprintf("A call or job asked for a detached lock or cooldown of %v. It failed with ErrInvalid, "+
+			"unless it is a job whose process has a Witness or a DataDir, which waits for all voters to have one. "+
 			"This cluster stores nothing, so the next one would forget such a lock after SessionTTL.", v.RefusedLock),
 		Help: "Give the cluster a Witness or a DataDir, or keep Detached plus Cooldown within SessionTTL.",
 	})

@@ -11,7 +11,6 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/formation/witness/record"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/raftfsm"
 )
 
 // Each term begins with what its first heartbeat has kept of the record. If that describes an
@@ -43,16 +42,13 @@ func (k *Keeper) begin(d record.Detached) {
 	s, view := &k.start, k.term.View()
 	s.found, s.foundAt = d, time.Now()
 	date, _ := k.witness.Dates()
-	if isNew(view) {
+	if view.IsNew() {
 		s.shortEnd = s.foundAt.Add(d.Short - d.Idle(date))
 	}
 	k.record.zero = s.foundAt.Add(-d.UptimeAt(date))
 	k.notifyLocked()
 	base.Wake(k.work)
 }
-
-// isNew reports whether view's cluster can still restore an earlier one's locks.
-func isNew(view *raftfsm.View) bool { return !view.Open() || view.InGracePeriod() }
 
 // HasBegun reports whether the term's first heartbeat is stored.
 func (k *Keeper) HasBegun() bool {
@@ -84,7 +80,7 @@ func (k *Keeper) inherit(ctx context.Context) error {
 	case d.Cluster == view.Cluster():
 		k.open(d, []loadedPage{{copies: d.Named}})
 		return nil
-	case !isNew(view): // a running cluster has added the witness
+	case !view.IsNew(): // a running cluster has added the witness
 		k.locked(func() { k.start.found.IsWhole = false })
 		k.open(record.Detached{}, []loadedPage{{}})
 		return nil

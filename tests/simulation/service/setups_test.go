@@ -42,7 +42,7 @@ type fleet struct {
 func startFleet(w *world.World, s setup) *fleet {
 	f := &fleet{World: w, setup: s, ledger: newLedger(w), witness: distlocktest.NewWitness(), exited: new(exitedPods)}
 	if !s.hasWitness {
-		w.Add(replicas, world.DefaultSessionTTL, world.RefusesLongLocks, world.OnDisk, world.Restarts)
+		w.Add(replicas, world.DefaultSessionTTL, world.OnDisk, world.Restarts)
 	}
 	for slot := range replicas {
 		f.processes = append(f.processes, f.start(slot))
@@ -58,7 +58,6 @@ func (f *fleet) start(slot int) *process {
 	}
 	m := f.NewMember()
 	world.DefaultSessionTTL(m)
-	world.RefusesLongLocks(m)
 	m.Config.Witness = f.witness
 	if f.hasPlatform {
 		m.Config.Platform = pod{f.exited, m.Config.Name, fmt.Sprint("node-", slot)}

@@ -113,7 +113,7 @@ func (s *Swarm) createIn(service swarmService, rng *rand.Rand, name, dir string,
 		// covers that case.
 		h.skew.Store(int64(world.OneOf[time.Duration](rng, 48, 24, 0) * time.Hour))
 	}
-	r.Hooks.AcceptsLongLocks = true // every plan has an anchor, even without storage
+	r.Hooks.AcceptsLongLocks = !p.HasWitness() // every plan has an anchor, even without storage
 	r.Hooks.Wall = func() time.Time { return time.Now().Add(time.Duration(h.skew.Load())) }
 	s.World.Note("m%d is %s on %s", r.Index, name, machine)
 

@@ -53,9 +53,10 @@ func Restarts(m *Member) { m.Proof = m.host().Proof() }
 // OnDisk is an option for [World.Add] that gives m a fresh DataDir.
 func OnDisk(m *Member) { m.Config.DataDir = m.World.T.TempDir() }
 
-// RefusesLongLocks is an option for [World.Add] that makes a cluster without a witness or a DataDir
-// refuse long detached locks and cooldowns. Members otherwise accept them, as they do on loopback.
-func RefusesLongLocks(m *Member) { m.Hooks.AcceptsLongLocks = false }
+// AcceptsLongLocks is an option for [World.Add] that makes a cluster without a witness or a DataDir
+// accept long detached locks and cooldowns, as it does in distlocktest and for gocronlock. Don't
+// give it to a member with storage, where it would hide a wrong refusal.
+func AcceptsLongLocks(m *Member) { m.Hooks.AcceptsLongLocks = true }
 
 // DefaultSessionTTL is an option for [World.Add] that restores the library's default SessionTTL.
 // Members otherwise use 2 s, to keep runs short.

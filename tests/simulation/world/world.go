@@ -67,7 +67,7 @@ func (w *World) NewMember() *Member {
 		Name: fmt.Sprintf("m%d", i), Group: fixture.DefaultGroup, Bind: m.IP + ":7950", Insecure: true, SessionTTL: 2 * time.Second,
 		Logger: w.Logs.Logger(i), OpenDashboard: true,
 	}
-	m.Hooks.Store, m.Hooks.AcceptsLongLocks = SkipSync, true
+	m.Hooks.Store = SkipSync
 	m.Hooks.Yield = func() { time.Sleep(time.Duration(m.Lag.Load())) }
 	w.Members = append(w.Members, m)
 	w.Net.Host(m.IP)
