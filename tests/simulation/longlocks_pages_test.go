@@ -17,6 +17,7 @@ import (
 	"github.com/godistlock/distlock/internal/formation/witness/record"
 	"github.com/godistlock/distlock/internal/testkit/fixture"
 	"github.com/godistlock/distlock/internal/testkit/webtest"
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -219,6 +220,28 @@ func TestVirtualALockThatDoesNotFitIsRefused(t *testing.T) {
 				locks[0] = o.lock(m, "order/0", distlock.Detached(time.Hour))
 				o.crashAndRestart(m)
 				o.wantExactly(m, locks)
+			})
+		})
+	}
+}
+
+// The lock only fits in an empty page, although the first page is still light.
+func TestVirtualALargeLockIsGrantedOrRefusedQuickly(t *testing.T) {
+	var keys []string
+	for i := range wire.MaxKeys {
+		keys = append(keys, fmt.Sprintf("%0180d", i))
+	}
+	for pages, want := range map[int]error{1: distlock.ErrLimit, 2: nil} {
+		t.Run(fmt.Sprint(pages, " pages"), func(t *testing.T) {
+			withPages(t, 1, func(o outlasting, store *pagedStore) {
+				store.allow(pages)
+				m := o.all[0]
+				for i := range 20 {
+					o.lock(m, fmt.Sprint("order/", i), distlock.Detached(time.Hour))
+				}
+				if _, err := m.Cluster().LockAll(o.Until(time.Second), keys, distlock.Detached(time.Hour)); !errors.Is(err, want) {
+					o.Errorf("LockAll() = %.200v, want %v", err, want)
+				}
 			})
 		})
 	}

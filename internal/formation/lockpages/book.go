@@ -302,21 +302,23 @@ func fill(p *page, all []*entry) (rest []*entry) {
 // also reports whether the book should get another page.
 func (b *book) fillPages(all []*entry) (rest []*entry, isCrowded bool) {
 	for len(all) > 0 {
-		p := b.lightest()
-		isCrowded = p == nil || p.used >= lightPage
-		if rest = fill(p, all); len(rest) == len(all) {
-			return rest, true
+		smallest := slices.MinFunc(all, func(a, b *entry) int { return a.size - b.size })
+		p := b.lightestFor(smallest)
+		if p == nil {
+			return all, true
 		}
-		all = rest
+		isCrowded = p.used >= lightPage
+		all = fill(p, all)
 	}
 	return nil, isCrowded
 }
 
-// lightest returns the first light page, or else the emptiest. It returns nil if none is loaded.
-func (b *book) lightest() (best *page) {
+// lightestFor returns the first light page, or else the emptiest, among the loaded ones that have
+// room for e. It returns nil if there is none.
+func (b *book) lightestFor(e *entry) (best *page) {
 	for _, p := range b.pages[1:] {
 		switch {
-		case !p.isLoaded:
+		case !p.isLoaded || p.room() < e.size:
 		case p.used < lightPage:
 			return p
 		case best == nil || p.used < best.used:
