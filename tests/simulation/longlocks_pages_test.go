@@ -295,6 +295,16 @@ func TestVirtualARunningClusterWritesLostPagesAgain(t *testing.T) {
 			store.Delete("distlock.locks-2")
 			o.changeLeader()
 		},
+		"a quiet page is deleted": func(_ outlasting, store *pagedStore) {
+			store.Delete("distlock.locks-2")
+			time.Sleep(5 * time.Minute)
+		},
+		"all pages are deleted": func(o outlasting, store *pagedStore) {
+			for page := range o.ReadRecord(store).Detached.Pages {
+				store.Delete(record.PageName(fixture.DefaultGroup, page+1))
+			}
+			time.Sleep(10 * time.Second)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withPages(t, 3, func(o outlasting, store *pagedStore) {
@@ -306,6 +316,29 @@ func TestVirtualARunningClusterWritesLostPagesAgain(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestVirtualACleanShutdownWritesALostPageAgain(t *testing.T) {
+	withPages(t, 1, func(o outlasting, store *pagedStore) {
+		m := o.all[0]
+		locks := o.lockMany(m, severalPages, time.Hour)
+		time.Sleep(time.Second)
+		store.Delete("distlock.locks-2")
+		o.restartGracefully(m)
+		o.wantExactly(m, locks)
+	})
+}
+
+func TestVirtualVerifyingThePagesTakesSixReadsAMinute(t *testing.T) {
+	withPages(t, 1, func(o outlasting, store *pagedStore) {
+		o.lockMany(o.all[0], severalPages, time.Hour)
+		time.Sleep(time.Second)
+		loads, writes := store.loads.Load(), store.writes.Load()
+		time.Sleep(time.Minute)
+		if loads, writes = store.loads.Load()-loads, store.writes.Load()-writes; loads != 6 || writes != 0 {
+			o.Errorf("got %d reads and %d writes of quiet pages, want 6 and 0", loads, writes)
+		}
+	})
 }
 
 func TestVirtualOnlySurvivorsKnowTheLocksOfADeletedRecord(t *testing.T) {

@@ -53,6 +53,7 @@ type page struct {
 	changed, saved, awaited uint64
 
 	isLoaded bool   // this term has read the page
+	isDue    bool   // the page should be verified
 	exists   bool   // the record has counted the page, or this term has written it
 	isBusy   bool   // a call for the page is running
 	version  string // in the witness; unknownVersion after a write has failed
@@ -354,10 +355,15 @@ func (b *book) markSaved(p *page, change uint64) {
 // markLost notes that the witness may have lost its pages.
 func (b *book) markLost() {
 	for _, p := range b.pages {
-		p.changed++
-		for _, e := range p.entries {
-			e.needs = p.changed
-		}
+		p.markLost()
+	}
+}
+
+// markLost notes that the witness may have lost p.
+func (p *page) markLost() {
+	p.changed++
+	for _, e := range p.entries {
+		e.needs = p.changed
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 
 const (
 	// maxCalls limits the concurrent calls that callers may be waiting for, and maxBackground the
-	// other writes. Each call needs a connection to a database.
+	// other calls. Each call needs a connection to a database.
 	maxCalls      = 8
 	maxBackground = 2
 	// retryPause is the pause after a call has failed.
@@ -36,6 +36,7 @@ var errNoLease = errors.New("the leader has no lease from the witness")
 type calls struct {
 	running, background int
 	last                int // the page of the latest write; the others take turns from there
+	verified            int // the page that verifyNextLocked has chosen last
 
 	wantsPage bool // the latest locks have found no light page
 	isGrowing bool
@@ -59,18 +60,20 @@ func (k *Keeper) startCallsLocked(ctx context.Context) {
 		if p.isBusy || !p.isDirty() || !p.isWritable() || !k.record.isStamped {
 			continue
 		}
-		slots, limit := &c.background, maxBackground
-		if p.awaited > p.saved || k.isEnding {
-			slots, limit = &c.running, maxCalls
-		}
-		if *slots < limit {
+		if slots, isFree := k.slotsLocked(p.awaited > p.saved); isFree {
 			c.last = p.number
 			k.startLocked(ctx, p, slots, k.write)
 		}
 	}
 	for _, p := range pages {
-		if !p.isBusy && !p.isLoaded && c.running < maxCalls {
+		switch {
+		case p.isBusy:
+		case !p.isLoaded && c.running < maxCalls:
 			k.startLocked(ctx, p, &c.running, k.load)
+		case p.isLoaded && p.isDue && !p.isDirty():
+			if slots, isFree := k.slotsLocked(false); isFree {
+				k.startLocked(ctx, p, slots, k.verify)
+			}
 		}
 	}
 	mayGrow := !c.isGrowing && len(pages) < record.MaxPages && k.book.pages[len(pages)].exists
@@ -78,6 +81,15 @@ func (k *Keeper) startCallsLocked(ctx context.Context) {
 		c.isGrowing = true
 		k.term.Go(func() { k.grow(ctx, len(pages)+1) }) // exits when ctx is done
 	}
+}
+
+// slotsLocked returns the slots for a call, and reports whether one of them is free.
+func (k *Keeper) slotsLocked(isAwaited bool) (slots *int, isFree bool) {
+	c := &k.calls
+	if isAwaited || k.isEnding {
+		return &c.running, c.running < maxCalls
+	}
+	return &c.background, c.background < maxBackground
 }
 
 // startLocked runs a call for p on a goroutine of its own, which occupies one of the given slots.
@@ -145,8 +157,7 @@ func (k *Keeper) load(ctx context.Context, p *page) error {
 	defer k.mu.Unlock()
 	p.version = version
 	if content.Series != k.record.series {
-		k.logger.Error("a page of long detached locks and cooldowns is missing from the witness; the leader writes it again, and no lock is lost; "+
-			"never delete a page while its group's record exists", "reason", fmt.Sprintf("%q is missing", record.PageName(k.group, p.number)))
+		k.logMissing(p)
 		content = record.Page{}
 		p.changed++
 	}

@@ -30,13 +30,15 @@ func (k *Keeper) Flush(ctx context.Context) error {
 	}
 	k.locked(func() {
 		k.isEnding = true
+		k.verifyAllLocked()
 		k.followAllLocked()
 	})
 	base.Wake(k.work)
 	_ = k.await(ctx, func() (bool, error) { // Last covers what is left
 		b := k.book
 		isPlaced := !slices.ContainsFunc(b.waiting(), func(e *entry) bool { return !k.hasNoRoomLocked(e) })
-		return isPlaced && b.isLoaded() && !slices.ContainsFunc(b.pages[1:], (*page).isDirty), k.witness.Failure()
+		needsCall := func(p *page) bool { return !p.isLoaded || p.isDirty() || p.isDue }
+		return isPlaced && !slices.ContainsFunc(b.pages[1:], needsCall), k.witness.Failure()
 	})
 	return nil
 }
