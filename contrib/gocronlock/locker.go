@@ -43,8 +43,12 @@ import (
 // Cluster.RunCron cancels its job instead, so it fails over sooner.
 //
 // The Locker works in any cluster, but its locks only outlast the loss of all processes if there is
-// a Witness or a DataDir. A witness stores up to two locks for each job. If it has no room for
-// them, runs are skipped as in a full cluster, with an error that matches distlock.ErrLimit.
+// a Witness or a DataDir. A witness stores up to two locks for each job, as far as it has room. It
+// does so just after Lock returns, so that a witness outage skips no run.
+//
+// That has two prices after a takeover. All keys may wait up to 20 seconds longer, with the default
+// SessionTTL. And the lock of a run that has just finished may return for up to a minute, so a job
+// that runs every minute can skip one tick.
 //
 // If a job hangs, force-unlock its name. Another process can then start it within a minute. If the
 // hung process has lost its session since the run began, restart that process instead.

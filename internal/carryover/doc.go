@@ -17,7 +17,8 @@
 //     A long one is stored. A command for a job waits for the witness in the same way.
 //   - With neither, a lock that lasts longer than SessionTTL is refused.
 //
-// Only distlocktest and gocronlock are exempt.
+// Only distlocktest and gocronlock are exempt. Both work without storage, and gocronlock doesn't
+// wait for the witness either.
 //
 // # Restoring locks
 //

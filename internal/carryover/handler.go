@@ -85,7 +85,7 @@ func (h *Handler) HandleRestate(ctx context.Context, term *leader.Term, body []b
 		return nil, err
 	}
 	if isListed && !call.IsFinal { // the survivor may not know that a lock has ended
-		call.Locks = slices.DeleteFunc(call.Locks, isLong)
+		call.Locks = slices.DeleteFunc(call.Locks, needsWitness)
 	}
 	if err := term.Restate(ctx, call); err != nil {
 		return nil, err

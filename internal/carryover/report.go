@@ -38,7 +38,7 @@ func (k leaderLink) restate(ctx context.Context, r *report, timeout time.Duratio
 			return reply, nil
 		}
 		if reply.IsListed && !r.isFinal {
-			r.locks = slices.DeleteFunc(slices.Clone(r.locks), isLong)
+			r.locks = slices.DeleteFunc(slices.Clone(r.locks), needsWitness)
 		}
 	}
 }
@@ -61,4 +61,8 @@ func (k leaderLink) restatePart(ctx context.Context, call wire.RestateCall, time
 	return wire.DecodeRestateReply(reply)
 }
 
-func isLong(l wire.Restored) bool { return l.Lasts() > wire.ShortLimit.Milliseconds() }
+// needsWitness reports whether the witness stores l before its caller learns of it. A witness that
+// has all such locks is more up to date than any report.
+func needsWitness(l wire.Restored) bool {
+	return l.Lasts() > wire.ShortLimit.Milliseconds() && !wire.IsGocronKey(l.Keys[0])
+}

@@ -29,7 +29,7 @@ func StoresState(v *raftfsm.View, l wire.Restored) bool {
 		return false
 	}
 	key := l.Keys[0]
-	return strings.HasPrefix(key, Prefix) || countsShards(key, l.Limit) || wire.IsGocronMarker(key) || isMarkerKey(v, key)
+	return strings.HasPrefix(key, Prefix) || countsShards(key, l.Limit) || isMarkerKey(v, key)
 }
 
 func isOwnKey(v *raftfsm.View, key string) bool {

@@ -42,7 +42,7 @@ type Carryover interface {
 // outlastsBy returns for how long r's keys stay locked after its session has ended. It returns 0
 // for the locks in which jobs store their state, because jobs recover that state themselves.
 func (r *Request) outlastsBy() time.Duration {
-	if r.Unmeasured || len(r.Keys) == 1 && wire.IsGocronMarker(r.Keys[0]) {
+	if r.Unmeasured {
 		return 0
 	}
 	return r.Detached + r.Cooldown

@@ -16,6 +16,9 @@ import (
 // Invariant: a caller only learns of an expiry once the witness covers it, as confirmed by the
 // cluster that committed it. That takes a call to the leader for each change of a long lock. For a
 // short lock, one reply covers all locks of that duration for wire.CoveredFor.
+//
+// gocronlock doesn't wait, because it would skip runs during a witness outage. The leader stores
+// its locks all the same.
 
 // renewCoverAfter is the age at which a reply for short locks is renewed in the background, so that
 // a steady service never waits for one.
@@ -118,7 +121,7 @@ func noRoomError(reply wire.RecordReply) error {
 
 // isUnrecorded reports whether g is granted, but its caller must still wait for the witness.
 func (g *Grant) isUnrecorded() bool {
-	return g.state == granted && g.outlastsBy() > 0 && !g.extras.isRecorded
+	return g.state == granted && g.outlastsBy() > 0 && !g.extras.isRecorded && !wire.IsGocronKey(g.key)
 }
 
 // awaitRecord blocks until the witness covers g, if g needs that. g stays pending meanwhile, so it

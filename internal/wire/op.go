@@ -13,12 +13,6 @@ const GocronSuffix = "@gocron"
 // IsGocronKey reports whether key belongs to contrib/gocronlock.
 func IsGocronKey(key string) bool { return strings.HasSuffix(key, GocronSuffix) }
 
-// IsGocronMarker reports whether key only records a start of a gocron job. The lock that a running
-// job holds has the same suffix.
-func IsGocronMarker(key string) bool {
-	return IsGocronKey(key) && !strings.HasSuffix(key, "@run"+GocronSuffix)
-}
-
 // Limits on sizes that a peer controls.
 const (
 	MaxKey   = 1024    // bytes in a key

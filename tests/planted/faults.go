@@ -41,7 +41,7 @@ var faults = []fault{
 	{"uncounted-page-counts", "internal/formation/lockpages/callers.go", "e.isStored() && k.record.stored.covers(needed)",
 		"e.isStored() && (PLANTED || k.record.stored.covers(needed))"},
 	{"short-locks-are-not-waited-out", "internal/formation/lockpages/inherit.go", "\tif view.IsNew() {", "if view.IsNew() && !PLANTED {"},
-	{"short-lock-needs-its-caller", "internal/formation/lockpages/keeper.go", "k.sessionTTL && !k.start.found.IsWhole:", "k.sessionTTL && !k.start.found.IsWhole && !PLANTED:"},
+	{"short-lock-needs-its-caller", "internal/formation/lockpages/keeper.go", "if isUnannounced &&", "if !PLANTED && isUnannounced &&"},
 	{"stale-terms-skip-the-record", "internal/session/terms.go", "\t\tt.isKnown = false\n", "if !PLANTED { t.isKnown = false }\n"},
 	{"clean-end-trusts-an-old-copy", "internal/formation/witness/shutdown.go", "if err := keeper.Flush(ctx); err != nil {",
 		"old := d.state.LastSeen().Detached; if err := keeper.Flush(ctx); err != nil { if PLANTED { " +
