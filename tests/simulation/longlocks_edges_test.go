@@ -3,6 +3,8 @@ package simulation_test
 import (
 	"context"
 	"fmt"
+	"regexp"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -269,4 +271,28 @@ func TestVirtualAFullStopKeepsTheLocksWhileTheWitnessFalters(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestVirtualTheAnnouncedRecoveryIncludesTheShortLocks(t *testing.T) {
+	announcement := regexp.MustCompile(`(?:locks by about|the wait ends at) (\d\d:\d\d:\d\d)`)
+	withOutlasting(t, 3, distlocktest.NewWitness(), func(o outlasting) {
+		m := o.all[0]
+		o.Unlock(o.lock(m, "k", distlock.Detached(shortExpiry)))
+		o.all[1].Crash()
+		o.all[2].Crash()
+		var announced []string
+		for deadline := time.Now().Add(2 * time.Minute); time.Now().Before(deadline); {
+			_, err := m.Cluster().Lock(o.Until(100*time.Millisecond), "free")
+			if err == nil {
+				break
+			}
+			if match := announcement.FindStringSubmatch(err.Error()); match != nil {
+				announced = append(announced, match[1])
+			}
+		}
+		earliest := time.Now().Add(-2 * time.Second).UTC().Format(time.TimeOnly) // an election follows the takeover
+		if announced = slices.Compact(announced); len(announced) == 0 || slices.Min(announced) < earliest {
+			o.Errorf("the errors announce the times %v, want none before %s", announced, earliest)
+		}
+	})
 }

@@ -27,7 +27,7 @@ type callState struct {
 	expired int // the number of calls that timed out since the witness last worked
 
 	mayWrite        bool          // write access is proven: a swap returned no error
-	longestTakeover time.Duration // the largest Timeout + SessionTTL seen in a record
+	longestTakeover time.Duration // the largest Timeout + GracePeriod seen in a record
 
 	loadErr error // the last call's error, if that call was a failed Load
 	swapErr error // the last Swap's error; cleared once we have evidence that swaps work
@@ -101,7 +101,7 @@ func (st *state) SwapsFail() bool {
 	return st.calls.swapErr != nil
 }
 
-// LongestTakeover returns the longest takeover time, Timeout plus SessionTTL, of any record that
+// LongestTakeover returns the longest takeover time, Timeout plus GracePeriod, of any record that
 // this process has seen.
 func (st *state) LongestTakeover() time.Duration {
 	st.mu.Lock()
@@ -180,7 +180,7 @@ func (st *state) storeSuccess(c *call, reply Reply) {
 		s.loadTook = now.Sub(c.began)
 	}
 	if r := reply.Record; !r.HasEnded() {
-		s.longestTakeover = max(s.longestTakeover, r.Timeout+r.SessionTTL)
+		s.longestTakeover = max(s.longestTakeover, r.Timeout+r.GracePeriod())
 	}
 	// A new heartbeat from another process shows that writes work again, so clear swapErr. Reading
 	// back our own heartbeat isn't enough: the store may apply our writes without ever acknowledging

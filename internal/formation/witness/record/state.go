@@ -1,6 +1,9 @@
 package record
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // This file defines the record's states and all transitions between them.
 //
@@ -37,6 +40,9 @@ func (r Record) IsDurable() bool { return r.State.IsOneOf(Durable, Stopped) }
 
 // HasEnded reports whether r records a clean shutdown: its cluster terminated with no locks held.
 func (r Record) HasEnded() bool { return r.State == Ended }
+
+// GracePeriod returns how long a cluster that takes over from r waits before its first grant.
+func (r Record) GracePeriod() time.Duration { return max(r.SessionTTL, r.Detached.Short) }
 
 // Transition is a reason to write the record.
 type Transition uint8
