@@ -74,15 +74,23 @@ func (m *machine) whyNotFree(l *lock, r *request) string {
 	return string(m.text)
 }
 
-// holderName returns the name of the process that owns l's oldest grant. It returns "" if there is
-// no grant, the grant is detached, or the cluster isn't granting locks. l is nil for an idle key.
-func (m *machine) holderName(l *lock) string {
-	if m.granting() && l != nil {
-		if h := m.firstHolder(l); h != nil && !h.isDetached() {
-			return m.member(h.session)
-		}
+// noteBlocker adds to o what keeps l busy: the process that owns its oldest grant, or the expiry of
+// that grant if it is detached, or else that of its oldest cooldown. l is nil for an idle key.
+func (m *machine) noteBlocker(o *wire.Outcome, l *lock) {
+	if !m.granting() || l == nil {
+		return
 	}
-	return ""
+	m.eachHolder(l, func(h *request) bool {
+		switch {
+		case h.state == cooling:
+			o.Expiry = &wire.Expiry{Left: h.extras.timer.left(m.elapsed)}
+		case h.isDetached():
+			o.Expiry = &wire.Expiry{Left: h.extras.timer.left(m.elapsed), Acquirer: m.acquirer(h)}
+		default:
+			o.Holder = m.member(h.session)
+		}
+		return false
+	})
 }
 
 // appendHolder appends a description of l's holders to p. h is the oldest holder, or nil.
@@ -124,7 +132,7 @@ func (m *machine) appendHolder(p []byte, l *lock, h *request) []byte {
 func (m *machine) queued(r *request, bound string) wire.Outcome {
 	o := wire.Outcome{Kind: wire.OutQueued, Seq: r.seq}
 	l := m.lock(r.key)
-	o.Holder = m.holderName(l)
+	m.noteBlocker(&o, l)
 	p := m.text[:0]
 	if r.isMultiKey() {
 		p = appendQuote(p, l.key)

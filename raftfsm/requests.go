@@ -169,9 +169,9 @@ func (m *machine) grantOrEnqueue(r *request, try bool) {
 	switch {
 	case try:
 		m.fail(r, wire.CodeHeld, m.whyNotFree(l, r))
-		// A stored failure doesn't record who holds the key, so add the holder's name to the outcome that
-		// m.fail just emitted.
-		m.res.Outcomes[len(m.res.Outcomes)-1].Holder = m.holderName(l)
+		// A stored failure doesn't record who holds the key, so add that to the outcome that m.fail just
+		// emitted.
+		m.noteBlocker(&m.res.Outcomes[len(m.res.Outcomes)-1].Outcome, l)
 		return
 	case l != nil && l.waiters >= MaxWaiters:
 		m.fail(r, wire.CodeLimit, tooManyWaiters)

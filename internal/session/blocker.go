@@ -39,6 +39,9 @@ type blocker struct {
 	holderFence  uint64 // the holder's fencing token; if it changes, there is a new holder
 	heldSince    int64  // when the holder got the key, in Unix µs on the leader's wall clock
 	holderIsSelf bool   // the holder is this process, for example in another goroutine
+
+	expiry     *wire.Expiry // nil unless the blocker is a detached lock or a cooldown
+	reportedAt time.Time    // when the expiry's time began to run
 }
 
 // queuedLocked records what is blocking g, after the leader reports that g is waiting in a queue.
@@ -50,15 +53,17 @@ func (m *Manager) queuedLocked(g *Grant, o *wire.Outcome) {
 	}
 	// If the holder hasn't changed, keep the earlier report: only the first response to a request
 	// includes its exact position in the queue.
-	if o.Fence != 0 && o.Fence == x.blocker.holderFence {
-		return
+	if o.Fence == 0 || o.Fence != x.blocker.holderFence {
+		x.blocker = blocker{
+			description:  o.Text,
+			keyIsBusy:    !o.ClusterWaits(),
+			holderFence:  o.Fence,
+			heldSince:    o.Since,
+			holderIsSelf: m.holderIsSelf(o),
+		}
 	}
-	x.blocker = blocker{
-		description:  o.Text,
-		keyIsBusy:    !o.ClusterWaits(),
-		holderFence:  o.Fence,
-		heldSince:    o.Since,
-		holderIsSelf: m.holderIsSelf(o),
+	if x.blocker.expiry = o.Expiry; o.Expiry != nil { // the holder may have extended its lock
+		x.blocker.reportedAt = time.Now()
 	}
 }
 
@@ -112,7 +117,20 @@ func (g *Grant) blockerSuffix() string {
 	if b.holderIsSelf {
 		text += selfHolderSuffix
 	}
-	return fmt.Sprintf(" (%s)", text)
+	return fmt.Sprintf(" (%s%s)", text, expirySuffix(b.expiry, time.Since(b.reportedAt)))
+}
+
+// expirySuffix says who has acquired a detached lock, and how much time that lock or a cooldown has
+// left once age has passed. It returns "" if e is nil.
+func expirySuffix(e *wire.Expiry, age time.Duration) string {
+	if e == nil {
+		return ""
+	}
+	left := max(time.Second, (time.Duration(e.Left)*time.Millisecond - age + time.Second - 1).Truncate(time.Second))
+	if e.Acquirer == "" {
+		return fmt.Sprintf("; it expires in %v", left)
+	}
+	return fmt.Sprintf("; acquired by %q, it expires in %v", e.Acquirer, left)
 }
 
 // busyError is returned when a request's context is done while its key is busy. It matches both

@@ -253,7 +253,7 @@ func failure(g *Grant, o *wire.Outcome) error {
 	if o.Text == "" {
 		return fmt.Errorf("%s: %w", g.describe(), why)
 	}
-	text := o.Text
+	text := o.Text + expirySuffix(o.Expiry, 0)
 	if g.m.holderIsSelf(o) {
 		text += selfHolderSuffix
 	}

@@ -243,16 +243,27 @@ type Outcome struct {
 	Text  string
 	Grant *Grant // the adopted grant, for OutAdopted
 	// Holder is the name of the process blocking the request, for OutQueued and CodeHeld. It is "" if
-	// there is none, if the outcome is a stored failure being resent, or if the peer predates
-	// HolderRevision.
+	// there is none, or if the outcome is a stored failure being resent.
 	Holder string
+	// Expiry replaces Holder if a detached lock or a cooldown blocks the request. It may be nil.
+	Expiry *Expiry
+}
+
+// An Expiry describes a detached lock or a cooldown to a caller that it blocks. It is for display
+// only.
+type Expiry struct {
+	Left     int64  // ms until it ends
+	Acquirer string // the process that acquired the detached lock; "" if unknown, or for a cooldown
 }
 
 // Encode appends o.
 func (o Outcome) Encode(w *Writer) {
-	if o.Kind == OutAdopted || o.Holder != "" {
+	switch {
+	case o.Expiry != nil:
+		w.Array(9)
+	case o.Kind == OutAdopted || o.Holder != "":
 		w.Array(7)
-	} else {
+	default:
 		w.Array(6)
 	}
 	w.Uint(uint64(o.Kind))
@@ -261,9 +272,14 @@ func (o Outcome) Encode(w *Writer) {
 	w.Int(o.Since)
 	w.Uint(uint64(o.Code))
 	w.String(o.Text)
-	if o.Kind == OutAdopted {
+	switch {
+	case o.Kind == OutAdopted:
 		o.Grant.Encode(w)
-	} else if o.Holder != "" {
+	case o.Expiry != nil:
+		w.String(o.Holder)
+		w.Int(o.Expiry.Left)
+		w.String(o.Expiry.Acquirer)
+	case o.Holder != "":
 		w.String(o.Holder)
 	}
 }
@@ -280,6 +296,10 @@ func DecodeOutcome(r *Reader) Outcome {
 		o.Grant = DecodeGrant(r)
 	} else if f.More() {
 		o.Holder = r.Text(MaxName)
+		if f.More() {
+			f.Require(1)
+			o.Expiry = &Expiry{Left: min(max(0, r.Int()), MaxTime), Acquirer: r.Text(MaxName)}
+		}
 	}
 	f.End()
 	return o

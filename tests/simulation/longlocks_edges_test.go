@@ -296,3 +296,21 @@ func TestVirtualTheAnnouncedRecoveryIncludesTheShortLocks(t *testing.T) {
 		}
 	})
 }
+
+func TestVirtualErrBusyGivesTheTimeLeftAndTheHolder(t *testing.T) {
+	withOutlasting(t, 3, distlocktest.NewWitness(), func(o outlasting) {
+		holder, rival := o.all[1], o.all[2]
+		o.lock(holder, "detached", distlock.Detached(time.Hour))
+		o.Succeeds(holder.Cluster().Release(o.Until(time.Second), o.lock(holder, "cooling", distlock.Cooldown(time.Hour)).Handle()))
+		o.Succeeds(holder.Leave(o.Until(time.Minute)))
+		for key, want := range map[string]string{"detached": fmt.Sprintf("; acquired by %q, it expires in ", holder.Config.Name), "cooling": "; it expires in "} {
+			_, err := rival.Cluster().TryLock(o.Until(time.Second), key)
+			o.WantFailure("TryLock", err, want, distlock.ErrBusy)
+		}
+		time.Sleep(30 * time.Second)
+		_, err := rival.Cluster().Lock(o.Until(time.Minute), "detached")
+		o.WantFailure("Lock", err, `", it expires in 58m`, distlock.ErrBusy)
+		_, err = rival.Cluster().Lock(o.Until(time.Minute), "cooling")
+		o.WantFailure("Lock", err, "; it expires in 57m", distlock.ErrBusy)
+	})
+}
