@@ -31,6 +31,10 @@ const RestoreVersion = 4
 // on, every adoption issues a new token.
 const StandInVersion = 5
 
+// ValueVersion is the first log format version in which a stand-in keeps its value. It adds that
+// field to the locks in Restore and Merge.
+const ValueVersion = 6
+
 // Limits on a single log entry.
 const (
 	MaxEntry    = 8 << 20 // maximum encoded size in bytes

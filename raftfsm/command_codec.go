@@ -304,9 +304,9 @@ func decodeCommand(r *wire.Reader) Command {
 	case tagExtend:
 		want, c = 3, Extend{Handle: wire.DecodeHandle(r), Time: duration(r)}
 	case tagRestore:
-		want, c = 2, Restore{Locks: wire.DecodeRestored(r, wire.MaxRestored)}
+		want, c = 2, Restore{Locks: wire.DecodeRestored(r, wire.MaxRestored, wire.MaxValue)}
 	case tagMerge:
-		want, c = 2, Merge{Locks: wire.DecodeRestored(r, wire.MaxRestored)}
+		want, c = 2, Merge{Locks: wire.DecodeRestored(r, wire.MaxRestored, wire.MaxValue)}
 	default:
 		r.Fail("unknown command %d", num)
 	}

@@ -80,6 +80,9 @@ func (s *state) describe(r *request) wire.Restored {
 		l.Check = wire.NewHandle(s.nonceOf(r), r.origin(), r.fence).Check()
 		l.Left, l.Cooldown = x.timer.left(s.elapsed), x.cooldown
 	}
+	if !l.IsCooldown() {
+		l.Value = x.value
+	}
 	return l
 }
 

@@ -90,6 +90,9 @@ func (m *machine) restoreOne(l wire.Restored) {
 			return
 		}
 		l.Holder, l.Since = cmp.Or(l.Holder, earlier.Holder), cmp.Or(l.Since, earlier.Since)
+		if len(l.Value) == 0 {
+			l.Value = earlier.Value
+		}
 		if same.mode == wire.Shared && l.Mode == wire.Exclusive { // it has been downgraded
 			l.Mode = wire.Shared
 		}
@@ -225,6 +228,8 @@ func (m *machine) newStandIn(l wire.Restored) *request {
 		r.state = cooling
 		x.cooldown = min(l.Lasts(), wire.MaxTime)
 		x.timer.expiresAt = m.elapsed + x.cooldown
+	} else if m.format >= ValueVersion {
+		x.value = l.Value
 	}
 	return r
 }

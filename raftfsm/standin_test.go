@@ -263,3 +263,16 @@ func TestMergeNeedsARunningCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestAStandInKeepsItsValueFromValueVersionOn(t *testing.T) {
+	for version, want := range map[uint64]string{StandInVersion: "", ValueVersion: "export 7"} {
+		f := fullState(t)
+		f.m.format = version
+		first, longer := report("V", wire.Exclusive, 2, 5000), report("V", wire.Exclusive, 2, 9000)
+		first.Value = []byte("export 7")
+		submitIn(version, f, Merge{Locks: []wire.Restored{first, longer}}) // the second reporter lacks the value
+		if got, _ := f.View().Outlasting(2); string(got.Value) != want || got.Left != longer.Left {
+			t.Errorf("format %d: got %+v, want the longer report with the value %q", version, got, want)
+		}
+	}
+}

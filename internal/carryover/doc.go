@@ -40,7 +40,8 @@
 //
 // # Restoring jobs
 //
-// A job's state is stored in locks, but stand-ins have no values, so it takes another path. The
+// A job's state is stored in locks too, but no run waits for the witness, so it takes another path.
+// The
 // witness record has a copy, from a graceful shutdown or else from the last heartbeat. Just before
 // the leader ends the grace period, its JobRestorer requests those locks again, so they are granted
 // together with the jobs' first locks. Without a witness, a Survivor restores only the pauses.

@@ -106,7 +106,7 @@ func (h *Handler) RefusesExtension(term *leader.Term, call wire.ExtendCall) (_ w
 	l, exists := term.View().Outlasting(call.Handle.Fence)
 	ttl, _ := term.Replica.FSM.SessionTTL()
 	wanted := time.Duration(call.Time+l.Cooldown) * time.Millisecond
-	if !exists || l.Check != call.Handle.Check() || wanted <= ttl || wire.IsGocronKey(l.Keys[0]) {
+	if !exists || l.Check != call.Handle.Check() || wanted <= ttl || wire.IsGocronLock(l.Keys) {
 		return l.Restored, false
 	}
 	h.dashboard.RecordRefusedLock(wanted)

@@ -64,5 +64,5 @@ func (k leaderLink) restatePart(ctx context.Context, call wire.RestateCall, time
 // needsWitness reports whether the witness stores l before its caller learns of it. A witness that
 // has all such locks is more up to date than any report.
 func needsWitness(l wire.Restored) bool {
-	return l.Lasts() > wire.ShortLimit.Milliseconds() && !wire.IsGocronKey(l.Keys[0])
+	return l.Lasts() > wire.ShortLimit.Milliseconds() && !wire.IsGocronLock(l.Keys)
 }

@@ -51,7 +51,7 @@ func newWitnessHost(e self.Env, p Parts) witnessHost {
 
 func witnessConfig(cfg Config) witness.Config {
 	return witness.Config{
-		Store: cfg.Witness, Platform: cfg.Platform, Group: cfg.Group, Name: cfg.Name, Addr: cfg.Addr, Proof: cfg.Proof,
+		Store: cfg.Witness, Platform: cfg.Platform, Group: cfg.Group, ValueKeys: cfg.ValueKeys, Name: cfg.Name, Addr: cfg.Addr, Proof: cfg.Proof,
 		WitnessTimeout: cfg.WitnessTimeout, SessionTTL: cfg.SessionTTL,
 		MayVote: cfg.MayVote, NoSeeds: cfg.NoSeeds, HasDataDir: cfg.Dir != "", ChoosesTimeout: cfg.ChoosesTimeout,
 		Instance: cfg.Instance, Clock: cfg.Clock, WallClock: cfg.Hooks.WallClock, Spawner: cfg.Spawner, Logger: cfg.Logger,

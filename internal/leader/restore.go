@@ -55,6 +55,7 @@ func (t *Term) restore(ctx context.Context, locks []wire.Restored, slack time.Du
 
 // commitLocks commits the given locks in as many commands as they need.
 func (t *Term) commitLocks(ctx context.Context, locks []wire.Restored, command func([]wire.Restored) raftfsm.Command) error {
+	t.keepValuesIfPossible(locks)
 	for many := range slices.Chunk(locks, maxRestoring) {
 		var items []item
 		for some := range slices.Chunk(many, wire.MaxRestored) {
@@ -71,6 +72,20 @@ func (t *Term) commitLocks(ctx context.Context, locks []wire.Restored, command f
 		}
 	}
 	return nil
+}
+
+// keepValuesIfPossible raises the log format if any of locks has a value. If a member couldn't
+// follow, it drops the values instead, because the locks matter more.
+func (t *Term) keepValuesIfPossible(locks []wire.Restored) {
+	hasValue := func(l wire.Restored) bool { return len(l.Value) > 0 }
+	if !slices.ContainsFunc(locks, hasValue) || t.TryFormat(raftfsm.ValueVersion) {
+		return
+	}
+	t.cfg.Logger.Warn("detached locks are restored without their values, because a process may run a release that cannot read those; " +
+		"finish the rolling update")
+	for i := range locks {
+		locks[i].Value = nil
+	}
 }
 
 // A restorer keeps a lock from being restored twice. During a new cluster's grace period, several

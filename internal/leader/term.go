@@ -35,7 +35,8 @@ type Config struct {
 	Lease       Lease            // nil if this process has no witness
 	Predecessor wire.UUID        // the previous leader's server ID, or zero
 
-	// ServersRead reports whether every voter and standby can read the given log format.
+	// ServersRead reports whether every voter and standby can read the given log format, and so can
+	// the processes that may become one.
 	ServersRead func(t *Term, format uint64) bool
 	// MemoryLimits returns the voters' and standbys' limits. It may be nil.
 	MemoryLimits func() []MemoryLimit

@@ -24,6 +24,10 @@ func nodeConfig(s *settings.Settings, env node.Environment, t *Transport) node.C
 	}
 	id := t.Identity
 	id.Group = s.Group
+	var valueKeys [][]byte
+	if s.Credentials != nil {
+		valueKeys = s.Credentials.ValueKeys()
+	}
 	return node.Config{
 		Config: formation.Config{
 			Name: s.Name, Group: s.Group, Instance: wire.NewUUID(), Addr: s.Advertise, SelfAddr: discovery.LocalAddr(t.Listener.Addr()),
@@ -31,7 +35,7 @@ func nodeConfig(s *settings.Settings, env node.Environment, t *Transport) node.C
 			NoSeeds: len(s.Peers) == 0 && s.Discover == nil, Loopback: discovery.ListensOnLoopback(t.Listener.Addr()),
 			OnlyLocal: s.OnlyLocal(), Witness: s.Witness, WitnessTimeout: s.WitnessTimeout, Proof: provenAt(proof, s.Advertise), Clock: env.Clock,
 			MeantAlone: s.Setup.MeantAlone, Platform: s.Platform, ChoosesTimeout: s.Platform != nil && s.HasDefaultWitnessTimeout,
-			Logger: s.Logger, Hooks: env.Hooks,
+			ValueKeys: valueKeys, Logger: s.Logger, Hooks: env.Hooks,
 		},
 		Zone: s.Zone, Setup: s.Setup, MaxState: s.MaxState, Memory: env.Memory, Heap: env.Heap,
 		Listener: t.Listener, Packets: t.Packets, Dial: env.Network.Dial, Hold: env.Network.Hold, Credentials: s.Credentials,

@@ -127,7 +127,7 @@ func (n *Node) beginTerm(rep *replica.Replica) {
 	cfg := leader.Config{
 		Spawner: n.Config.Spawner, Logger: n.Config.Logger, Commits: &n.Leadership.commits,
 		Clock: n.fenceClock.Now, Predecessor: rep.LastFollowed(),
-		ServersRead:   n.Membership.ServersCanRead,
+		ServersRead:   n.serversRead,
 		MemoryLimits:  func() []leader.MemoryLimit { return n.Membership.MemoryLimits(rep) },
 		IsJobRequest:  jobs.IsOwnRequest,
 		FinishRestore: func(v *raftfsm.View) []raftfsm.Ops { return jobs.FinishRestore(v, n.Config.Hooks.WallClock()) },
@@ -183,4 +183,9 @@ func (n *Node) RouteResult(r *raftfsm.Result) {
 	if r.Opened {
 		n.Life.Notify() // wakes formation.Driver
 	}
+}
+
+// serversRead implements leader.Config.ServersRead.
+func (n *Node) serversRead(term *leader.Term, format uint64) bool {
+	return n.Witness.MembersRead(term, format) && n.Membership.ServersCanRead(term, format)
 }

@@ -64,6 +64,7 @@ type lastingLock struct {
 	keys          []string
 	mode          wire.Mode
 	limit, weight uint32
+	value         []byte
 	cooldown      time.Duration
 	expires       time.Duration // when the cooldown begins, on cfg.Clock
 
@@ -89,7 +90,7 @@ func (ls *lastingLocks) add(g *Grant, now time.Duration) {
 	r := g.extras.req
 	k := &lastingLock{keys: r.Keys, mode: r.Mode, limit: r.Limit, weight: r.Weight, cooldown: r.Cooldown, expires: withSession}
 	if d := g.extras.detached; d != nil {
-		k.expires, k.origin, k.seq = d.sent+d.limit, g.origin, g.seq
+		k.expires, k.origin, k.seq, k.value = d.sent+d.limit, g.origin, g.seq, r.Value
 	}
 	// Locks that run out are only removed in bulk, whenever their number has doubled.
 	if ls.byFence == nil || len(ls.byFence) > 2*ls.lastSize+smallPeak {
@@ -194,6 +195,7 @@ func (k *lastingLock) restated(fence uint64, now time.Duration) (wire.Restored, 
 	l := wire.Restored{Keys: k.keys, Mode: k.mode, Limit: k.limit, Weight: k.weight, Fence: fence, Check: wire.NoHandle}
 	if k.origin != nil && k.expires > now {
 		l.Check, l.Left, l.Cooldown = k.handle(fence).Check(), millis(k.expires-now), millis(k.cooldown)
+		l.Value = k.value
 		return l, true
 	}
 	l.Left = millis(k.expires + k.cooldown - now)

@@ -121,7 +121,7 @@ func noRoomError(reply wire.RecordReply) error {
 
 // isUnrecorded reports whether g is granted, but its caller must still wait for the witness.
 func (g *Grant) isUnrecorded() bool {
-	return g.state == granted && g.outlastsBy() > 0 && !g.extras.isRecorded && !wire.IsGocronKey(g.key)
+	return g.state == granted && g.outlastsBy() > 0 && !g.extras.isRecorded && !wire.IsGocronLock(g.extras.keys)
 }
 
 // awaitRecord blocks until the witness covers g, if g needs that. g stays pending meanwhile, so it

@@ -201,7 +201,7 @@ func (t *terms) refuses(g *Grant, ttl time.Duration) bool {
 // The grace period covers a SessionTTL. gocronlock's users can't shorten its locks, and it would
 // skip every run.
 func (g *Grant) mayBeRefused(d, ttl time.Duration) bool {
-	return d > ttl && !wire.IsGocronKey(g.key)
+	return d > ttl && !wire.IsGocronLock(g.extras.keys)
 }
 
 // refusal logs and returns the error for a lock that would outlast its session by d.

@@ -30,7 +30,7 @@ func (g *Grant) Extend(ctx context.Context, ttl time.Duration) error {
 	if committed == nil {
 		return err
 	}
-	if err := g.awaitUpdate(ctx, "extend", committed); err != nil || !g.outlasts || wire.IsGocronKey(g.key) {
+	if err := g.awaitUpdate(ctx, "extend", committed); err != nil || !g.outlasts || wire.IsGocronLock(g.extras.keys) {
 		return err
 	}
 	return g.recordExtension(ctx, ttl+g.extras.cooldown)

@@ -10,7 +10,7 @@ import (
 )
 
 // Format is the newest log format version that this release can read and write.
-const Format = 5
+const Format = 6
 
 // MinFormat is the oldest log format that leaders write. Every supported release reads it.
 const MinFormat = 5

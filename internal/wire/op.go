@@ -10,8 +10,10 @@ const RecordPrefix = "distlock.job/"
 // a job started, and that it is still running.
 const GocronSuffix = "@gocron"
 
-// IsGocronKey reports whether key belongs to contrib/gocronlock.
-func IsGocronKey(key string) bool { return strings.HasSuffix(key, GocronSuffix) }
+// IsGocronLock reports whether the lock with the given keys belongs to contrib/gocronlock.
+func IsGocronLock(keys []string) bool {
+	return len(keys) == 1 && strings.HasSuffix(keys[0], GocronSuffix)
+}
 
 // Limits on sizes that a peer controls.
 const (

@@ -25,6 +25,9 @@ type Restored struct {
 	// These two only describe the lock, and may be missing.
 	Holder string // the process that acquired it
 	Since  int64  // when it did, in µs since 1970
+
+	// Value is the value of a detached lock, and may be missing too. In the witness, it is sealed.
+	Value []byte
 }
 
 // NoHandle is a Restored.Check that no handle matches.
@@ -47,7 +50,7 @@ func (l Restored) Lasts() int64 { return l.Left + l.Cooldown }
 func (l Restored) After(d time.Duration) (_ Restored, remains bool) {
 	l.Left -= d.Milliseconds()
 	if l.Left <= 0 {
-		l.Left, l.Cooldown, l.Check = l.Lasts(), 0, NoHandle
+		l.Left, l.Cooldown, l.Check, l.Value = l.Lasts(), 0, NoHandle, nil
 	}
 	return l, l.Left > 0
 }
@@ -78,10 +81,14 @@ func (l Restored) Size() int {
 }
 
 func (l Restored) encode(w *Writer) {
-	isDescribed := l.Holder != "" || l.Since != 0
-	if isDescribed {
+	hasValue := len(l.Value) > 0
+	isDescribed := l.Holder != "" || l.Since != 0 || hasValue
+	switch {
+	case hasValue:
+		w.Array(11)
+	case isDescribed:
 		w.Array(10)
-	} else {
+	default:
 		w.Array(8)
 	}
 	EncodeKeys(w, l.Keys)
@@ -96,10 +103,14 @@ func (l Restored) encode(w *Writer) {
 		w.String(l.Holder)
 		w.Int(l.Since)
 	}
+	if hasValue {
+		w.Blob(l.Value)
+	}
 }
 
-// DecodeRestored is the inverse of EncodeRestored, for a list of at most limit locks.
-func DecodeRestored(r *Reader, limit int) (locks []Restored) {
+// DecodeRestored is the inverse of EncodeRestored, for a list of at most limit locks, with values
+// of at most maxValue bytes.
+func DecodeRestored(r *Reader, limit, maxValue int) (locks []Restored) {
 	for range r.Array(limit) {
 		f := r.Fields("restored lock", 8)
 		l := Restored{
@@ -111,6 +122,9 @@ func DecodeRestored(r *Reader, limit int) (locks []Restored) {
 		}
 		if f.More() {
 			l.Since = r.Int()
+		}
+		if f.More() {
+			l.Value = r.Blob(maxValue)
 		}
 		f.End()
 		if !l.isValid() {
@@ -158,7 +172,7 @@ func (c RestateCall) Encode() []byte {
 // DecodeRestateCall is the inverse of Encode.
 func DecodeRestateCall(body []byte) (RestateCall, error) {
 	r := NewReader(body)
-	c := RestateCall{Locks: DecodeRestored(r, MaxRestated), Report: r.Uint(), HasMore: r.Bool(), IsFinal: r.Bool()}
+	c := RestateCall{Locks: DecodeRestored(r, MaxRestated, MaxValue), Report: r.Uint(), HasMore: r.Bool(), IsFinal: r.Bool()}
 	return c, r.End()
 }
 

@@ -70,7 +70,7 @@ func fillCgroup() error {
 	if err := enterCgroup(); err != nil {
 		return err
 	}
-	c, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0"})
+	c, err := testhook.Join(context.Background(), distlock.Config{Bind: "127.0.0.1:0"}, withLongLocks(0))
 	if err != nil {
 		return err
 	}

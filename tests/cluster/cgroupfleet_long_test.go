@@ -59,7 +59,7 @@ func serveInCgroup() error {
 		return err
 	}
 	cfg.Logger = slog.Default()
-	c, err := distlock.Join(cfg)
+	c, err := testhook.Join(context.Background(), cfg, withLongLocks(0))
 	if err != nil {
 		return err
 	}

@@ -59,6 +59,14 @@ func newMembersIn(t testing.TB, n int, env func(i int) testhook.Environment, opt
 	return ms
 }
 
+// withLongLocks returns an environment in which a cluster accepts long detached locks and cooldowns
+// without storage.
+func withLongLocks(int) testhook.Environment {
+	env := testhook.Machine()
+	env.Hooks.AcceptsLongLocks = true
+	return env
+}
+
 // inBothModes runs a test with three members in memory and with three on disk.
 func inBothModes(t *testing.T, test func(t *testing.T, ms *members)) {
 	t.Run("memory", func(t *testing.T) { test(t, newMembers(t, 3)) })

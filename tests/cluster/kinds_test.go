@@ -260,7 +260,7 @@ func testLockAllHoldsNothingWhileItWaits(t *testing.T) {
 func TestDetachedReleasedElsewhere(t *testing.T) { virtual(t, testDetachedReleasedElsewhere) }
 
 func testDetachedReleasedElsewhere(t *testing.T) {
-	ms := newMembers(t, 4, func(_ int, c *distlock.Config) { c.SessionTTL = 2 * fixture.MinSessionTTL })
+	ms := newMembersIn(t, 4, withLongLocks, func(_ int, c *distlock.Config) { c.SessionTTL = 2 * fixture.MinSessionTTL })
 	ctx := testContext(t, 60*time.Second)
 	taker := (ms.leader(ctx) + 1) % 4
 	a, b := ms.all[taker], ms.all[(taker+1)%4]
@@ -293,7 +293,7 @@ func testDetachedReleasedElsewhere(t *testing.T) {
 func TestDetachedOutlivesLeave(t *testing.T) { virtual(t, testDetachedOutlivesLeave) }
 
 func testDetachedOutlivesLeave(t *testing.T) {
-	ms := newMembers(t, 4)
+	ms := newMembersIn(t, 4, withLongLocks)
 	ctx := testContext(t, 60*time.Second)
 	leaver := (ms.leader(ctx) + 1) % 4
 	a, b := ms.all[leaver], ms.all[(leaver+1)%4]
@@ -548,7 +548,7 @@ func testErrorsOfAWaitNameTheHolder(t *testing.T) {
 func TestKindsTogether(t *testing.T) { virtual(t, testKindsTogether) }
 
 func testKindsTogether(t *testing.T) {
-	ms := newMembers(t, 3)
+	ms := newMembersIn(t, 3, withLongLocks)
 	ctx := testContext(t, 90*time.Second)
 	var all sync.WaitGroup
 	for i, c := range ms.all {

@@ -30,7 +30,7 @@ func (h *inventedHeap) Collect() { h.forced.Add(1) }
 
 // inSmallPod returns an environment whose default MaxState is between 1.6 and 6.4 MiB.
 func inSmallPod(heap *inventedHeap) testhook.Environment {
-	env := testhook.Machine()
+	env := withLongLocks(0)
 	env.Memory, env.Heap = hostmemory.Limits{Cgroup: 32 << 20}, heap
 	return env
 }

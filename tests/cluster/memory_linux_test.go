@@ -73,7 +73,7 @@ func measuredLeader() error {
 	if err != nil {
 		return err
 	}
-	c, err := distlock.Join(distlock.Config{Bind: os.Getenv("DISTLOCK_BIND"), Expect: 1, Voters: 1, Insecure: true})
+	c, err := testhook.Join(context.Background(), distlock.Config{Bind: os.Getenv("DISTLOCK_BIND"), Expect: 1, Voters: 1, Insecure: true}, withLongLocks(0))
 	if err != nil {
 		return err
 	}

@@ -73,8 +73,7 @@ func (m *member) endWaitForBound() {
 func TestLocksOfAStoredPageAreRestored(t *testing.T) {
 	t.Parallel()
 	w := serveWitness(t)
-	w.put(storedRecords()["running-with-pages"])
-	w.putAs("distlock.locks-1", storedPage())
+	w.putStored("running-with-pages")
 	m := newMembers(t, "member-", 1, setup{ttl: shortTTL, witness: w})[0]
 	m.args = append(m.args, "-peers", "", "-expect", "0")
 	start(t, working, m)
@@ -84,6 +83,18 @@ func TestLocksOfAStoredPageAreRestored(t *testing.T) {
 	}
 	m.lock("key=pool&limit=3&weight=1")
 	m.lock("key=expired&timeout=10s")
+}
+
+func TestValuesOfAStoredRecordAreRestored(t *testing.T) {
+	t.Parallel()
+	w := serveWitness(t)
+	w.putStored("running-with-values")
+	m := newMembers(t, "member-", 1, setup{ttl: shortTTL, witness: w})[0]
+	m.args = append(m.args, "-peers", "", "-expect", "0", "-secret", storedSecret)
+	start(t, working, m)
+	m.lock("key=free")
+	m.wantValue("migrations", "version 42")
+	m.wantValue("export", "half done")
 }
 
 // A lockSet is a number of detached locks with the same duration.

@@ -26,8 +26,23 @@ func storedRecords() map[string]string {
 	return records
 }
 
-// storedPage returns the only page of the record "running-with-pages". Never change that file.
-func storedPage() string { return strings.TrimSpace(read(recordsDir, "pages", "page.json")) }
+// storedPages returns the only page of each record in recordsDir that has one, by the record's
+// kind. Never change these files.
+func storedPages() map[string]string {
+	page := func(file string) string { return strings.TrimSpace(read(recordsDir, "pages", file)) }
+	return map[string]string{"running-with-pages": page("page.json"), "running-with-values": page("values.json")}
+}
+
+// storedSecret has sealed the values in "running-with-values" and its page.
+const storedSecret = "QF6WZ3NHT7KDY2MXB5RJC4GVLAUEOPIS"
+
+// putStored stores the record of the given kind with its page, and returns the record.
+func (w *witness) putStored(kind string) record {
+	if page := storedPages()[kind]; page != "" {
+		w.putAs(pageName(1), page)
+	}
+	return w.put(storedRecords()[kind])
+}
 
 // margins matches the fields of a stored record that are dropped on purpose. They allowed for clock
 // skew, for which a reader adds a margin of its own.
@@ -63,22 +78,24 @@ func TestRecordsKeepTheirFormat(t *testing.T) {
 }
 
 func TestPagesKeepTheirFormat(t *testing.T) {
-	page, err := witnessrecord.DecodePage([]byte(storedPage()))
-	if err != nil {
-		t.Fatalf("decoding the page: got error %v, want nil", err)
-	}
-	if got := string(page.Encode()); got != storedPage() {
-		t.Errorf("got the page\n%s\nwant\n%s", got, storedPage())
-	}
 	isSet := map[string]bool{}
-	noteFields(isSet, page)
-	noteFields(isSet, page.Stamp)
-	for _, l := range slices.Concat(page.Timed, page.Held) {
-		noteFields(isSet, l)
+	for kind, text := range storedPages() {
+		page, err := witnessrecord.DecodePage([]byte(text))
+		if err != nil {
+			t.Fatalf("decoding the page of %s: got error %v, want nil", kind, err)
+		}
+		if got := string(page.Encode()); got != text {
+			t.Errorf("got the page\n%s\nwant\n%s", got, text)
+		}
+		noteFields(isSet, page)
+		noteFields(isSet, page.Stamp)
+		for _, l := range slices.Concat(page.Timed, page.Held) {
+			noteFields(isSet, l)
+		}
 	}
 	for field, set := range isSet {
 		if !set {
-			t.Errorf("the stored page lacks %s", field)
+			t.Errorf("no stored page has %s", field)
 		}
 	}
 }
@@ -109,16 +126,16 @@ func TestReleaseReadsTodaysRecords(t *testing.T) {
 	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		var cases sync.WaitGroup // they mostly wait, so together they count as one parallel test
 		defer cases.Wait()
-		for kind, text := range storedRecords() {
-			cases.Go(func() { t.Run(kind, func(t *testing.T) { startUnder(t, release, text) }) })
+		for kind := range storedRecords() {
+			cases.Go(func() { t.Run(kind, func(t *testing.T) { startUnder(t, release, kind) }) })
 		}
 	})
 }
 
 // startUnder starts a process without Peers under a record whose cluster is gone.
-func startUnder(t *testing.T, release *tree, text string) {
+func startUnder(t *testing.T, release *tree, kind string) {
 	w := serveWitness(t)
-	was := w.put(text)
+	was := w.putStored(kind)
 	m := newMembers(t, "member-", 1, setup{ttl: shortTTL, witness: w})[0]
 	m.args = append(m.args, "-peers", "", "-expect", "0")
 	launch(t, release, m)

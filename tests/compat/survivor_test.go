@@ -15,7 +15,8 @@ func TestOldVotersReturnAfterASurvivorHasTakenOver(t *testing.T) {
 		launch(t, release, old...)
 		awaitReady(members...)
 		leaderFirst(members)
-		survivor.lock("key=k&detached=1h")
+		survivor.lock("key=k&detached=1h&value=long")
+		survivor.lock("key=short&detached=15s&value=reported")
 		for _, m := range old {
 			m.kill()
 		}

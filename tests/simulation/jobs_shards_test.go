@@ -296,7 +296,7 @@ func TestVirtualShardsResumeBesideAJobThatHangs(t *testing.T) {
 
 func TestVirtualCooldownDelaysAnotherNumberOfShards(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
-		startForJobs(w, 3)
+		startForJobs(w, 3, world.AcceptsLongLocks)
 		r, followers := recordJobs(w), w.Others(w.Leader())
 		cooldown := distlock.Cooldown(8 * time.Second)
 		r.shards(context.Background(), followers[0], 2, stopsAfter(7*time.Second), cooldown)

@@ -329,7 +329,7 @@ func TestVirtualJobThatKillsItsProcessWaitsLongerEachTime(t *testing.T) {
 	} {
 		t.Run(kind, func(t *testing.T) {
 			world.Run(t, 1, func(w *world.World) {
-				startForJobs(w, 3, world.Restarts)
+				startForJobs(w, 3, world.AcceptsLongLocks, world.Restarts)
 				kept, err := w.Members[0].Cluster().Lock(w.Until(time.Minute), "kept", distlock.Detached(time.Hour))
 				w.Succeeds(err)
 				started := make(chan *world.Member, 1)
@@ -395,7 +395,7 @@ func TestVirtualIntervalSurvivesRestartsThatLoseTheRecord(t *testing.T) {
 // A tick is marked, without a record, while the scheduler waits for the key.
 func TestVirtualCronRepeatsNoTickOfAProcessWithoutRecords(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
-		c, m := newCronWorld(w, 1), w.Members[0]
+		c, m := newCronWorld(w, 1, world.AcceptsLongLocks), w.Members[0]
 		key := m.Lock(cronKey)
 		c.queue(m)
 		time.Sleep(2 * time.Second)
@@ -414,7 +414,7 @@ func TestVirtualCronFinishesATickThatAProcessWithoutRecordsGivesBack(t *testing.
 	for removed, want := range [][]int{nil, {1}} {
 		t.Run(fmt.Sprint("without marker ", removed), func(t *testing.T) {
 			world.Run(t, 1, func(w *world.World) {
-				c, m := newCronWorld(w, 1), w.Members[0]
+				c, m := newCronWorld(w, 1, world.AcceptsLongLocks), w.Members[0]
 				c.setClocks(cronHour(1).Add(time.Minute))
 				key := m.Lock(cronKey)
 				for hour := range 2 {

@@ -54,7 +54,7 @@ func TestVirtualAsyncUnlockSavesACommit(t *testing.T) {
 // A lock that was lost still fails its Unlock, and Leave commits a release: no cooldown runs.
 func TestVirtualAsyncUnlockKeepsTheRules(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
-		w.Add(3)
+		w.Add(3, world.AcceptsLongLocks)
 		w.StartVoters(3)
 		all, ctx := w.LeaderFirst(), w.Until(time.Minute)
 		lost := lockWith(all[1], "lost", distlock.AsyncUnlock())

@@ -39,7 +39,7 @@ func TestVirtualDeadWaiterDoesNotStopTheKey(t *testing.T) {
 	for role, index := range map[string]int{"leader": 0, "follower": 1} {
 		t.Run(role, func(t *testing.T) {
 			world.Run(t, 10, func(w *world.World) {
-				w.Add(3, func(m *world.Member) { m.Config.SessionTTL = 10 * time.Second })
+				w.Add(3, world.AcceptsLongLocks, func(m *world.Member) { m.Config.SessionTTL = 10 * time.Second })
 				w.StartVoters(3)
 				dead := w.LeaderFirst()[index]
 				others, c, ctx := w.Others(dead), dead.Cluster(), w.Until(time.Minute)

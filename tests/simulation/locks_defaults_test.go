@@ -21,7 +21,7 @@ func TestVirtualExitAfterUnlockFreesALastingLock(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			world.Run(t, 1, func(w *world.World) {
-				w.Add(3, asyncByDefault)
+				w.Add(3, world.AcceptsLongLocks, asyncByDefault)
 				w.StartVoters(3)
 				all := w.LeaderFirst()
 				w.Net.SetDelays(5*time.Millisecond, 0)

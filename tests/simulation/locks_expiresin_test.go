@@ -28,7 +28,7 @@ func wantExpiresIn(w *world.World, key string, least, most time.Duration) {
 
 func TestVirtualExpiresIn(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
-		w.Add(3)
+		w.Add(3, world.AcceptsLongLocks)
 		w.StartVoters(3)
 		all, ctx := w.LeaderFirst(), w.Until(time.Hour)
 		m := all[1]

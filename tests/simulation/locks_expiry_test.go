@@ -279,7 +279,7 @@ func TestVirtualCancelAgainstGrant(t *testing.T) {
 // network has healed.
 func TestVirtualUnlockOfDetachedWithoutLeader(t *testing.T) {
 	world.Run(t, 8, func(w *world.World) {
-		w.Add(3)
+		w.Add(3, world.AcceptsLongLocks)
 		w.StartVoters(3)
 		w.Add(1)
 		w.Start()
@@ -323,7 +323,7 @@ func TestVirtualUnlockOfDetachedWithoutLeader(t *testing.T) {
 // A process dies while it waits for a detached lock. The key is free when its session has expired.
 func TestVirtualWaiterForDetachedDies(t *testing.T) {
 	world.Run(t, 10, func(w *world.World) {
-		w.Add(3)
+		w.Add(3, world.AcceptsLongLocks)
 		w.StartVoters(3)
 		w.Add(1)
 		w.Start()

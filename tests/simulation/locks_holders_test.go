@@ -84,7 +84,7 @@ func (h holdersWatch) wantClosed() {
 
 func TestFeatureHoldersOfEachKindOfLock(t *testing.T) {
 	world.Run(t, 2, func(w *world.World) {
-		startForJobs(w, 3)
+		startForJobs(w, 3, world.AcceptsLongLocks)
 		ms := leaderFirstOrLast(w)
 		m, other, ctx := ms[0], ms[1], w.Until(time.Minute)
 		other.Lock("job-10")
@@ -194,7 +194,7 @@ func TestVirtualHoldersNeedsMajority(t *testing.T) {
 
 func TestVirtualHoldersWatchSendsOneStatePerChange(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
-		c, ms, ctx := startForJobs(w, 3), w.Members, w.Until(time.Minute)
+		c, ms, ctx := startForJobs(w, 3, world.AcceptsLongLocks), w.Members, w.Until(time.Minute)
 		const key, soon = "job-1", 150 * time.Millisecond
 		watch := watchHolders(ms[0], ctx, key)
 		wantOne := func(want ...*distlock.Lock) []distlock.Holder {
@@ -233,7 +233,7 @@ func TestVirtualHoldersWatchSendsOneStatePerChange(t *testing.T) {
 // A grant is detached by a second log entry. A watch on the leader reads between the two.
 func TestVirtualHoldersWatchSeesThatALockIsDetached(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
-		startForJobs(w, 3)
+		startForJobs(w, 3, world.AcceptsLongLocks)
 		lead := w.Leader()
 		updates, err := lead.Cluster().WatchHolders(w.Until(3*time.Second), "deploy")
 		w.Succeeds(err)

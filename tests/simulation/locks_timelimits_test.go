@@ -18,7 +18,7 @@ import (
 // startPair starts three voters. It returns a context for the test and two of the voters.
 func startPair(w *world.World) (ctx context.Context, a, b *distlock.Cluster) {
 	w.T.Helper()
-	a = startForJobs(w, 3, world.DefaultSessionTTL)
+	a = startForJobs(w, 3, world.AcceptsLongLocks, world.DefaultSessionTTL)
 	return w.Until(time.Minute), a, w.Members[1].Cluster()
 }
 

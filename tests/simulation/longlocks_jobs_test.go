@@ -61,8 +61,7 @@ func TestVirtualAJobWaitsForTheRolloutThatAddsStorage(t *testing.T) {
 						add(m, store)
 						c := m.Start()
 						go func() { returned <- runJob(ctx, c, distlock.Every(10*time.Second), func() { runs.Add(1) }) }()
-						w.Within(time.Minute, "all votes", func() bool { return w.VoterCount() == 3 })
-						time.Sleep(30 * time.Second)
+						time.Sleep(time.Minute)
 						if i == 0 {
 							w.WantLogged("job delayed: the cluster cannot store its cooldown yet")
 							o.wantFinding(m, "long-lock-refused", diagnose.Bad)

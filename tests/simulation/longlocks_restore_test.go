@@ -490,7 +490,7 @@ func TestVirtualAReadWaitsForALockThatMayBeRestored(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			world.Run(t, 3, func(w *world.World) {
-				w.Add(3)
+				w.Add(3, world.AcceptsLongLocks)
 				w.StartVoters(3)
 				order := w.LeaderFirst()
 				survivor := order[2].Cluster()

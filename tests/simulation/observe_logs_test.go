@@ -434,7 +434,7 @@ func TestVirtualLoggersThatBlockOrAskBack(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			world.Run(t, 2, func(w *world.World) {
 				var hook atomic.Pointer[func()]
-				w.Add(3, func(m *world.Member) { m.Config.Logger = slog.New(hookedHandler{m.Config.Logger.Handler(), &hook}) })
+				w.Add(3, world.AcceptsLongLocks, func(m *world.Member) { m.Config.Logger = slog.New(hookedHandler{m.Config.Logger.Handler(), &hook}) })
 				w.StartVoters(3)
 				holder := w.Leader()
 				l := holder.Lock("k")

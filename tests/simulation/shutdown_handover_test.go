@@ -21,7 +21,7 @@ func joinUnannounced(w *world.World) *world.Member {
 
 func TestVirtualTheOnlyVoterHandsOverToANewcomer(t *testing.T) {
 	world.Run(t, 3, func(w *world.World) {
-		w.Add(1, func(m *world.Member) { m.Config.Expect = 1 })
+		w.Add(1, world.AcceptsLongLocks, func(m *world.Member) { m.Config.Expect = 1 })
 		w.Start()
 		first := w.Members[0]
 		detached, err := first.Cluster().Lock(w.Until(time.Minute), "k", distlock.Detached(time.Hour))

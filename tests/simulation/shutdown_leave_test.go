@@ -108,7 +108,7 @@ func TestVirtualLeaveNamesTheLocksThatItTakes(t *testing.T) {
 func TestVirtualHoldersCanWorkDuringLeave(t *testing.T) {
 	t.Parallel()
 	world.InBubble(t, 1, func(w *world.World) {
-		w.Add(3)
+		w.Add(3, world.AcceptsLongLocks)
 		w.StartVoters(3)
 		m, other := w.Members[0], w.Members[1]
 		c, ctx := m.Cluster(), w.Until(time.Minute)
@@ -188,7 +188,7 @@ func TestVirtualLeaveWaitsForForceUnlock(t *testing.T) {
 // free: neither a detached grant nor a cooldown may block it.
 func TestVirtualLeaveWhileALockIsGranted(t *testing.T) {
 	world.Run(t, 10, func(w *world.World) {
-		w.Add(3)
+		w.Add(3, world.AcceptsLongLocks)
 		w.StartVoters(3)
 		w.Add(1)
 		w.Start()

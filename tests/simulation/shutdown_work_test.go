@@ -78,7 +78,7 @@ func (s *slowWork) awaitSuccessor(next *world.Member) {
 
 // startLeaverAndOther starts three voters, and returns any two of them.
 func startLeaverAndOther(w *world.World) (leaver, other *world.Member) {
-	w.Add(3, world.DefaultSessionTTL)
+	w.Add(3, world.AcceptsLongLocks, world.DefaultSessionTTL)
 	w.StartVoters(3)
 	all := w.LeaderFirst()
 	i := int(w.Seed % 3)

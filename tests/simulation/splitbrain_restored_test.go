@@ -19,7 +19,7 @@ type wrongReform struct {
 }
 
 func reformWrongly(w *world.World) wrongReform {
-	w.Add(3, func(m *world.Member) { m.Config.SessionTTL = 30 * time.Second })
+	w.Add(3, world.AcceptsLongLocks, func(m *world.Member) { m.Config.SessionTTL = 30 * time.Second })
 	w.StartVoters(3)
 	order := w.LeaderFirst()
 	wrong := order[2]
@@ -110,7 +110,7 @@ func TestVirtualAWrongReformRevivesNoLock(t *testing.T) {
 // A stray process has never granted a lock, and its cluster is the older one.
 func TestVirtualRestoredLocksOutrankAnEmptyCluster(t *testing.T) {
 	world.Run(t, 3, func(w *world.World) {
-		w.Add(3, world.Restarts)
+		w.Add(3, world.AcceptsLongLocks, world.Restarts)
 		w.StartVoters(3)
 		order := w.LeaderFirst()
 		restarted, holder := order[:2], order[2]

@@ -98,12 +98,15 @@ func TestVirtualNobodyReplacesAClusterThatAnswers(t *testing.T) {
 	})
 }
 
+// withLongLocks lets a test use a long lock to recognize a cluster that has no witness yet.
+func withLongLocks(_ *podSet, m *world.Member) { world.AcceptsLongLocks(m) }
+
 func TestVirtualARollbackOfTheWitnessLosesNoLock(t *testing.T) {
 	for _, replicas := range []int{1, 3, 4} {
 		t.Run(fmt.Sprint(replicas, " replicas"), func(t *testing.T) {
 			withWitnessSeeds(t, 5, func(w witnessed) {
 				expect := func(_ *podSet, m *world.Member) { m.Config.Expect = min(replicas, 3) }
-				s := w.deploy(replicas, withPeers, expect)
+				s := w.deploy(replicas, withPeers, expect, withLongLocks)
 				lockWith(s.all()[0], "detached", distlock.Detached(time.Hour))
 				cluster := w.ClusterID()
 				for range 2 {
@@ -200,7 +203,7 @@ func TestVirtualAnEndedRecordNeedsARollCall(t *testing.T) {
 func TestVirtualAClusterGoesOnBesideAnotherServicesRecord(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		other := w.deploy(1, withStore(w.store), withOwnSecret("a"))
-		s := w.deploy(3, withPeers, withOwnSecret("b"))
+		s := w.deploy(3, withPeers, withOwnSecret("b"), withLongLocks)
 		lockWith(s.all()[0], "detached", distlock.Detached(time.Hour))
 		held := other.all()[0].Lock("held")
 		s.change(withPeers, withStore(w.store), withOwnSecret("b"))

@@ -150,7 +150,7 @@ func (b *book) live(id uint64) *entry {
 	return nil
 }
 
-// put makes the book agree with l, and returns its entry.
+// put makes the book agree with l, and returns its entry. An existing entry keeps its value.
 func (b *book) put(l raftfsm.Outlasting, now time.Time) *entry {
 	e := b.live(l.Fence)
 	if e == nil {
@@ -167,6 +167,9 @@ func (b *book) put(l raftfsm.Outlasting, now time.Time) *entry {
 	isRenewed := isRearmed && e.Armed != 0 && l.Armed != 0 && !l.IsCooldown()
 	isCovered := isRenewed && isSameKind && l.Left <= e.renewal
 	l.Holder, l.Since = e.Holder, e.Since // the state forgets the holder with its session
+	if !l.IsCooldown() {
+		l.Value = e.Value
+	}
 	// One early renewal doesn't set the pace.
 	e.spare = min(max(minSpare, spareRenewals*now.Sub(e.seen), e.spare/2), maxSpare)
 	e.Outlasting, e.seen = l, now
@@ -180,6 +183,15 @@ func (b *book) put(l raftfsm.Outlasting, now time.Time) *entry {
 	}
 	e.touch(!isCovered)
 	return e
+}
+
+// withValue replaces e with a new entry that has the given value, and so may need another page. No
+// caller may have learned of e's lock.
+func (b *book) withValue(e *entry, value []byte, now time.Time) *entry {
+	l := e.Outlasting
+	l.Value = value
+	b.remove(l.Fence, now)
+	return b.put(l, e.seen)
 }
 
 // takeArrivals returns how many entries were added since the last call.
@@ -259,6 +271,9 @@ func (b *book) load(p *page, copies []wire.Restored) {
 			continue
 		}
 		e.Holder, e.Since = l.Holder, l.Since
+		if len(l.Value) == 0 { // p may have no room for it
+			e.Value = nil
+		}
 		e.size = record.SizeOf(e.Restored)
 		p.add(e)
 	}

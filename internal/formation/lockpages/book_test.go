@@ -256,3 +256,16 @@ func TestTheRecordCountsPagesUpToTheLastThatMayHaveALock(t *testing.T) {
 	b.markSaved(added, added.changed)
 	want("after that", 2)
 }
+
+func TestACopyThatWasStoredWithoutItsValueStaysSo(t *testing.T) {
+	b, l := newBook(1), detached(1, 1, time.Hour)
+	stored := l.Restored
+	l.Value = make([]byte, wire.MaxValue)
+	b.put(l, began)
+	p := b.pages[1]
+	b.load(p, []wire.Restored{stored})
+	l.Armed++
+	if e := b.put(l, began); e.Value != nil || p.used != record.SizeOf(stored) {
+		t.Errorf("got a value of %d bytes, and %d used, want none and %d", len(e.Value), p.used, record.SizeOf(stored))
+	}
+}

@@ -14,7 +14,7 @@
 //
 // Each leadership term has one Keeper. It reads the pages, and then makes them follow the state
 // machine. The book (book.go) tracks which lock is in which page, pages.go reads and writes them,
-// verify.go notices a lost one, and record.go supplies the heartbeats.
+// verify.go notices a lost one, values.go seals the values, and record.go supplies the heartbeats.
 //
 // # Two leaders
 //

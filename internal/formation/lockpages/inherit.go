@@ -155,10 +155,25 @@ func (k *Keeper) restore(ctx context.Context, pages []loadedPage) error {
 	if len(locks) == 0 {
 		return nil
 	}
+	k.openValues(locks)
 	if err := k.await(ctx, func() (bool, error) { return k.term.View().Open(), nil }); err != nil {
 		return err
 	}
 	return k.term.Restore(ctx, locks)
+}
+
+// openValues replaces the sealed values of locks. It drops those that no secret opens.
+func (k *Keeper) openValues(locks []wire.Restored) {
+	dropped := 0
+	for i, l := range locks {
+		if locks[i].Value = k.sealer.open(l); locks[i].Value == nil && len(l.Value) > 0 {
+			dropped++
+		}
+	}
+	if dropped > 0 {
+		k.logger.Warn("detached locks are restored without their values, because another secret has sealed those; "+
+			"to keep them, change the secret in rolling updates", "locks", dropped)
+	}
 }
 
 // awaitUnknown follows restore. If d and its pages lack some of the earlier cluster's locks, it

@@ -30,7 +30,7 @@ func (k *Keeper) Flush(ctx context.Context) error {
 	}
 	k.locked(func() {
 		k.isEnding = true
-		k.verifyAllLocked()
+		k.verifyUpToLocked(k.book.extent())
 		k.followAllLocked()
 	})
 	base.Wake(k.work)

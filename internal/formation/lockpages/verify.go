@@ -13,21 +13,18 @@ import (
 // each sweep. It reads them all before a clean shutdown, and once one is missing, because pages are
 // rarely deleted alone.
 
-// countedLocked returns the pages that the record counts. The next cluster needs them all, even if
-// they are empty.
-func (k *Keeper) countedLocked() []*page { return k.book.pages[1 : 1+k.record.latest.pages] }
-
-// verifyNextLocked schedules the next page for verification.
+// verifyNextLocked schedules the next of the pages that the record counts. The next cluster needs
+// them all, even if they are empty.
 func (k *Keeper) verifyNextLocked() {
-	if pages := k.countedLocked(); len(pages) > 0 {
-		k.calls.verified = (k.calls.verified + 1) % len(pages)
-		pages[k.calls.verified].isDue = true
+	if counted := k.record.latest.pages; counted > 0 {
+		k.calls.verified = k.calls.verified%counted + 1
+		k.book.pages[k.calls.verified].isDue = true
 	}
 }
 
-// verifyAllLocked schedules every page for verification.
-func (k *Keeper) verifyAllLocked() {
-	for _, p := range k.countedLocked() {
+// verifyUpToLocked schedules the pages up to the given number.
+func (k *Keeper) verifyUpToLocked(last int) {
+	for _, p := range k.book.pages[1 : last+1] {
 		p.isDue = true
 	}
 }
@@ -47,7 +44,7 @@ func (k *Keeper) verify(ctx context.Context, p *page) error {
 	}
 	if version == "" {
 		k.logMissing(p)
-		k.verifyAllLocked()
+		k.verifyUpToLocked(k.record.latest.pages)
 	}
 	p.version = unknownVersion
 	p.markLost()

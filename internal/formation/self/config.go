@@ -37,6 +37,7 @@ type Config struct {
 
 	Witness        witness.Store // nil if there is none
 	WitnessTimeout time.Duration
+	ValueKeys      [][]byte         // seal the values that the witness stores; nil without a secret
 	Platform       witness.Platform // nil if there is none
 	// ChoosesTimeout means that the leader may raise the witness timeout. It is set if there is a
 	// Platform and WitnessTimeout wasn't configured.

@@ -66,6 +66,7 @@ func (hw *heartbeatWriter) write(ctx context.Context, term *leader.Term) error {
 		var locksStored func()
 		isInGrace := !c.Open || c.InGracePeriod && !l.AboutToGrant
 		next.Record.Detached, locksStored = hw.lockStore.KeeperOf(term).ForHeartbeat(was.Detached, next.Record.Timeout, isInGrace)
+		next.Record.Detached.LogFormat = hw.lockStore.formatToRecord(was.Detached, isInGrace)
 		next.acknowledged = func() {
 			locksStored()
 			hw.heartbeats.acknowledge(number)

@@ -21,6 +21,8 @@ type Config struct {
 	Store    Store    // nil if the process has no witness
 	Platform Platform // nil if there is none
 	Group    string   // the record's key in the store
+	// ValueKeys seal the values of stored locks. There is one for each secret.
+	ValueKeys [][]byte
 
 	// These fields describe this process. They are passed to package record as record.Settings, and
 	// some are stored in the record.

@@ -49,7 +49,7 @@ func FromTLS(given *tls.Config, secrets []string) (*Credentials, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.gossip = shared.gossip
+		c.gossip, c.values = shared.gossip, shared.values
 	}
 	return c, nil
 }

@@ -35,9 +35,10 @@ const (
 	labelGossip        = "distlock gossip aes-256-gcm"
 	labelSubject       = "distlock identity hmac-sha-256"
 	labelAuthenticator = "distlock knock"
+	labelValues        = "distlock values aes-256-gcm"
 )
 
-const gossipKey = 32 // size of an AES-256 key, in bytes
+const aesKey = 32 // size of an AES-256 key, in bytes
 
 // Certificates derived from a secret never expire, so that a wrong clock can't lock a process out.
 var (
@@ -53,6 +54,7 @@ type authority struct {
 	// gossip encrypts gossip packets. subject is the HMAC key that hides a member's identity in its
 	// certificate, and authenticator is the HMAC key with which a dialer proves membership.
 	gossip, subject, authenticator []byte
+	values                         []byte // seals the values of locks in the witness
 }
 
 func newAuthority(secret string) (*authority, error) {
@@ -65,7 +67,7 @@ func newAuthority(secret string) (*authority, error) {
 		return nil, err
 	}
 	a := &authority{key: ed25519.NewKeyFromSeed(seed)}
-	a.gossip, err = hkdf.Expand(sha256.New, root, labelGossip, gossipKey)
+	a.gossip, err = hkdf.Expand(sha256.New, root, labelGossip, aesKey)
 	if err != nil {
 		return nil, err
 	}
@@ -74,6 +76,10 @@ func newAuthority(secret string) (*authority, error) {
 		return nil, err
 	}
 	a.authenticator, err = hkdf.Expand(sha256.New, root, labelAuthenticator, sha256.Size)
+	if err != nil {
+		return nil, err
+	}
+	a.values, err = hkdf.Expand(sha256.New, root, labelValues, aesKey)
 	if err != nil {
 		return nil, err
 	}
@@ -125,6 +131,7 @@ func FromSecrets(texts []string) (*Credentials, error) {
 	c := &Credentials{provider: s}
 	for _, a := range s.all {
 		c.gossip = append(c.gossip, a.gossip)
+		c.values = append(c.values, a.values)
 	}
 	return c, nil
 }

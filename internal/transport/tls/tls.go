@@ -75,6 +75,7 @@ type provider interface {
 type Credentials struct {
 	provider provider
 	gossip   [][]byte
+	values   [][]byte
 	replays  replayCache
 
 	// An incoming handshake holds one of these mutexes while it is using the CPU, so that a flood of
@@ -86,6 +87,9 @@ type Credentials struct {
 
 // GossipKeys returns the keys for gossip packets, primary key first, or nil without a secret.
 func (c *Credentials) GossipKeys() [][]byte { return c.gossip }
+
+// ValueKeys is like GossipKeys, for the values of locks in the witness.
+func (c *Credentials) ValueKeys() [][]byte { return c.values }
 
 // Conn is a TLS stream whose peer has presented a trusted certificate.
 type Conn struct {

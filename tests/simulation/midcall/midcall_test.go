@@ -188,7 +188,7 @@ func play(w *world.World, f fault, promises []promise) {
 }
 
 func newRun(w *world.World, f fault) *run {
-	w.Add(3, world.DefaultSessionTTL)
+	w.Add(3, world.DefaultSessionTTL, world.AcceptsLongLocks)
 	w.StartVoters(3)
 	members := w.LeaderFirst()
 	r := &run{World: w, fault: f, leaderHost: members[0], victimHost: members[1], other: members[2].Cluster()}

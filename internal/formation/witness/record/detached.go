@@ -26,6 +26,8 @@ type Detached struct {
 	Date time.Time // when the series had the Stamp's uptime
 	// IsWhole means that the record and its pages have every long lock that a caller has learned of.
 	IsWhole bool
+	// LogFormat is the latest log format that all of the cluster's members read, or 0 if unknown.
+	LogFormat uint64
 
 	bounds bounds // only in a record of an earlier release
 }
@@ -63,7 +65,10 @@ func (d Detached) withoutPages() Detached {
 	if d.Series.IsZero() {
 		return d
 	}
-	return Detached{Cluster: d.Cluster, Until: d.Until, Short: d.Short, bounds: bounds{unnamed: d.bounds.unlisted, earlier: d.bounds.earlier}}
+	return Detached{
+		Cluster: d.Cluster, Until: d.Until, Short: d.Short, LogFormat: d.LogFormat,
+		bounds: bounds{unnamed: d.bounds.unlisted, earlier: d.bounds.earlier},
+	}
 }
 
 // storedDetached is the JSON form of Detached. Durations are in ms.
@@ -81,6 +86,8 @@ type storedDetached struct {
 	Date     int64  `json:"date,omitzero"` // in Unix milliseconds
 	Unlisted bound  `json:"unlisted,omitzero"`
 	IsWhole  bool   `json:"whole,omitzero"`
+
+	LogFormat uint64 `json:"logFormat,omitzero"`
 }
 
 func (d Detached) stored() *storedDetached {
@@ -90,7 +97,7 @@ func (d Detached) stored() *storedDetached {
 	s := &storedDetached{
 		Cluster: idText(d.Cluster), Until: d.Until.Add(time.Second - 1).Unix(), Named: encodeLocks(d.Named),
 		Unnamed: d.bounds.unnamed, Earlier: d.bounds.earlier, Short: d.Short.Milliseconds(), Pages: d.Pages,
-		Series: idText(d.Series), Uptime: d.Uptime.Milliseconds(), Unlisted: d.bounds.unlisted, IsWhole: d.IsWhole,
+		Series: idText(d.Series), Uptime: d.Uptime.Milliseconds(), Unlisted: d.bounds.unlisted, IsWhole: d.IsWhole, LogFormat: d.LogFormat,
 	}
 	if !d.Date.IsZero() {
 		s.Date = d.Date.Add(time.Millisecond - 1).UnixMilli()
@@ -105,7 +112,7 @@ func (s *storedDetached) decode() (d Detached, err error) {
 	d = Detached{
 		Until: time.Unix(s.Until, 0), bounds: bounds{s.Unnamed, s.Earlier, s.Unlisted},
 		Short: min(millis(s.Short), wire.ShortLimit), Pages: min(max(0, s.Pages), MaxPages),
-		Stamp: Stamp{Uptime: millis(s.Uptime)}, IsWhole: s.IsWhole,
+		Stamp: Stamp{Uptime: millis(s.Uptime)}, IsWhole: s.IsWhole, LogFormat: s.LogFormat,
 	}
 	if s.Date > 0 {
 		d.Date = time.UnixMilli(s.Date)
@@ -134,7 +141,7 @@ func decodeLocks(data []byte, limit int) ([]wire.Restored, error) {
 		return nil, nil
 	}
 	r := wire.NewReader(data)
-	locks := wire.DecodeRestored(r, limit)
+	locks := wire.DecodeRestored(r, limit, PageRoom)
 	return locks, r.End()
 }
 
