@@ -140,6 +140,8 @@ func Wait(d time.Duration) LockOption {
 }
 
 // Value attaches a copy of b, up to 4 KiB, to the lock. Cluster.Locks returns it in Holder.Value.
+// A Witness stores the value of a Detached lock encrypted, and only if there is a Config.Secret.
+// Otherwise a new cluster restores that lock without its value.
 func Value(b []byte) LockOption {
 	n := len(b)
 	b = bytes.Clone(b[:min(n, maxValue)])

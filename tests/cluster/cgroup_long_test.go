@@ -16,6 +16,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/hostmemory"
+	"github.com/godistlock/distlock/internal/testkit/testhook"
 )
 
 func init() { children["cgroup"] = fillCgroup }
