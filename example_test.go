@@ -29,6 +29,23 @@ func join() *distlock.Cluster {
 	return cluster
 }
 
+// joinOnDisk is like join, with a DataDir. A detached lock or cooldown of more than SessionTTL
+// needs that, or a Witness.
+func joinOnDisk() (_ *distlock.Cluster, cleanUp func()) {
+	dir, err := os.MkdirTemp("", "locks")
+	if err != nil {
+		panic(err)
+	}
+	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Expect: 1, DataDir: dir})
+	if err != nil {
+		panic(err)
+	}
+	return cluster, func() {
+		cluster.Close()
+		os.RemoveAll(dir)
+	}
+}
+
 func must(lock *distlock.Lock, err error) *distlock.Lock {
 	if err != nil {
 		panic(err)
@@ -257,8 +274,9 @@ func ExampleLock_Extend() {
 // A detached lock outlives its process. One process acquires it when a payment starts, and any
 // process can release it when the payment completes.
 func ExampleDetached() {
-	ctx, cluster := context.Background(), join()
-	defer cluster.Close()
+	ctx := context.Background()
+	cluster, cleanUp := joinOnDisk()
+	defer cleanUp()
 	lock := must(cluster.Lock(ctx, "payment-7", distlock.Detached(time.Hour)))
 	handle := lock.Handle() // store the handle with the payment
 	fmt.Println(cluster.Release(ctx, handle))
@@ -278,8 +296,9 @@ func ExampleCluster_Adopt() {
 }
 
 func ExampleCooldown() {
-	ctx, cluster := context.Background(), join()
-	defer cluster.Close()
+	ctx := context.Background()
+	cluster, cleanUp := joinOnDisk()
+	defer cleanUp()
 	must(cluster.Lock(ctx, "printer", distlock.Cooldown(time.Minute))) // printers can't be fenced
 	fmt.Println(cluster.ForceUnlock(ctx, "printer"))
 	_, err := cluster.TryLock(ctx, "printer") // the old holder may still be printing

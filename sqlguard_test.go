@@ -325,7 +325,7 @@ func TestTxAfterLeaveNamesTheRemedy(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	lock, err := c.Lock(ctx, "k", Detached(time.Hour))
+	lock, err := c.Lock(ctx, "k", Detached(10*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -341,7 +341,7 @@ func TestTxAfterAFailureNamesTheFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	lock, err := c.Lock(t.Context(), "k", Detached(time.Hour))
+	lock, err := c.Lock(t.Context(), "k", Detached(10*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -270,7 +270,7 @@ func TestAStandInKeepsItsValueFromValueVersionOn(t *testing.T) {
 		f.m.format = version
 		first, longer := report("V", wire.Exclusive, 2, 5000), report("V", wire.Exclusive, 2, 9000)
 		first.Value = []byte("export 7")
-		submitIn(version, f, Merge{Locks: []wire.Restored{first, longer}}) // the second reporter lacks the value
+		submitIn(version, f, Merge{Locks: []wire.Restored{first, longer}})
 		if got, _ := f.View().Outlasting(2); string(got.Value) != want || got.Left != longer.Left {
 			t.Errorf("format %d: got %+v, want the longer report with the value %q", version, got, want)
 		}

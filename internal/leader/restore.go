@@ -34,7 +34,7 @@ func (t *Term) Restore(ctx context.Context, locks []wire.Restored) error {
 func (t *Term) Restate(ctx context.Context, call wire.RestateCall) error {
 	t.restorer.noteReport(call.Report, true)
 	defer t.restorer.noteReport(call.Report, call.HasMore)
-	if call.IsFinal && t.View().Open() && !t.View().InGracePeriod() { // that cluster has run beside this one
+	if call.IsFinal && !t.View().IsNew() { // that cluster has run beside this one
 		return t.commitLocks(ctx, call.Locks, func(some []wire.Restored) raftfsm.Command { return raftfsm.Merge{Locks: some} })
 	}
 	return t.restore(ctx, call.Locks, restateSlack)

@@ -147,7 +147,7 @@ func TestOrdersGoOnWhenTheApplicationGrows(t *testing.T) {
 
 func TestOrdersGoOnWhenAnUpdateLowersMaxState(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		ms := newMembers(t, 3)
+		ms := newMembersIn(t, 3, withLongLocks)
 		remember(t, ms.all[0], "mail/", 80)
 		ms.configs[0].MaxState = 1 << 20
 		replaceWhileFull(t, ms, "mail/0")
@@ -156,7 +156,7 @@ func TestOrdersGoOnWhenAnUpdateLowersMaxState(t *testing.T) {
 
 func TestSmallWorkerDoesNotStopALargeService(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		ms := newMembers(t, 4, func(i int, c *distlock.Config) {
+		ms := newMembersIn(t, 4, withLongLocks, func(i int, c *distlock.Config) {
 			c.MaxState = []int64{64 << 20, 64 << 20, 1 << 20, 64 << 20}[i]
 			c.NoVote = i == 3 // at first, so that the worker gets a vote
 		})

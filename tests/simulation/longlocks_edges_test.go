@@ -290,7 +290,8 @@ func TestVirtualTheAnnouncedRecoveryIncludesTheShortLocks(t *testing.T) {
 				announced = append(announced, match[1])
 			}
 		}
-		earliest := time.Now().Add(-2 * time.Second).UTC().Format(time.TimeOnly) // an election follows the takeover
+		// An election follows the takeover.
+		earliest := time.Now().Add(-2 * time.Second).UTC().Format(time.TimeOnly)
 		if announced = slices.Compact(announced); len(announced) == 0 || slices.Min(announced) < earliest {
 			o.Errorf("the errors announce the times %v, want none before %s", announced, earliest)
 		}

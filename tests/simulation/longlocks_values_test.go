@@ -67,7 +67,6 @@ func (o outlasting) wantValue(m *world.Member, key string, want []byte) {
 func TestVirtualARestoredLockKeepsItsValue(t *testing.T) {
 	withSecret(t, 1, func(o outlasting, _ *pagedStore) {
 		m := o.all[0]
-		// With so many calls, the leader also sees locks that have their cooldown but aren't detached yet.
 		const count = 60
 		var calls sync.WaitGroup
 		for i := range count {

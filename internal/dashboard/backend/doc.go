@@ -18,6 +18,6 @@
 // The same data explains an outage outside the dashboard: in the log (leaderlog.go), and in the
 // errors of Join and of lock calls (waiting.go).
 //
-// Processes exchange JSON, so fields may differ between versions. bootstrap.go adapts package
+// Processes exchange JSON, so fields may differ between versions. formation.go adapts package
 // formation for the rest of this package.
 package backend
