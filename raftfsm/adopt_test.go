@@ -53,8 +53,8 @@ func TestAnAdoptedLockAndItsCooldownKeepTheirID(t *testing.T) {
 	f, apply, h := withGrant(Version, wire.Exclusive)
 	for _, commands := range [][]Command{{opsOf(2, byHandleOp(wire.OpAdopt, 2, h)), opsOf(1, confirmOp(1))}, {Close{Session: 2}}} {
 		res := apply(commands...)
-		if locks := allOutlasting(mustRestore(t, snapshotOf(t, f.View()))); len(locks) != 1 || locks[0].Fence != h.Fence || !slices.Equal(res.Outlasting, []uint64{h.Fence}) {
-			t.Errorf("after %+v, got %+v and the IDs %v, want only the ID %d", commands, locks, res.Outlasting, h.Fence)
+		if locks := persistentLocks(mustRestore(t, snapshotOf(t, f.View()))); len(locks) != 1 || locks[0].Fence != h.Fence || !slices.Equal(res.Persistent, []uint64{h.Fence}) {
+			t.Errorf("after %+v, got %+v and the IDs %v, want only the ID %d", commands, locks, res.Persistent, h.Fence)
 		}
 	}
 	if o := outcomeOf(apply(opsOf(3, byHandleOp(wire.OpAdopt, 3, h))), 3); o.Code != wire.CodeNotHeld {

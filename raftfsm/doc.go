@@ -26,7 +26,7 @@
 //     That holds even for an adopted grant, which gets a new token (adopt.go).
 //   - A detached grant belongs to its session until its expiry is committed. A cooldown is a grant
 //     that was lost without Unlock and still blocks its keys (timers.go).
-//   - Both can outlast the cluster. outlasting.go lists them, and restore.go gives them stand-ins
+//   - Both can outlast the cluster. persistent.go lists them, and restore.go gives them stand-ins
 //     in the next one. The records of jobs are left out, because package jobs saves them itself.
 //
 // Work per entry is bounded (limits.go), and the rest carries over; see Result.HasBacklog.

@@ -30,7 +30,7 @@ func (m *machine) nextFence(r *request) {
 	r.fence = m.fence
 	r.since = m.wall
 	r.ticket = 0
-	m.indexIfOutlasting(r)
+	m.indexIfPersistent(r)
 }
 
 // addHolder records that the grant or cooldown r holds l. l must be mutable.
@@ -206,7 +206,7 @@ func (m *machine) downgrade(ses *session, seq uint64) {
 			m.dirty = append(m.dirty, key)
 		}
 		r.mode = wire.Shared
-		m.indexIfOutlasting(r)
+		m.indexIfPersistent(r)
 	}
 	m.emit(ses.id, wire.Outcome{Kind: wire.OutUpdated, Seq: seq})
 }

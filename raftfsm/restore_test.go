@@ -56,9 +56,9 @@ func report(keys string, mode wire.Mode, fence uint64, left int64) wire.Restored
 	return l
 }
 
-// allOutlasting returns f's outlasting locks, longest first.
-func allOutlasting(f *FSM) []Outlasting {
-	return slices.SortedStableFunc(f.View().AllOutlasting, func(a, b Outlasting) int { return cmp.Compare(b.Lasts(), a.Lasts()) })
+// persistentLocks returns f's persistent locks, longest first.
+func persistentLocks(f *FSM) []PersistentLock {
+	return slices.SortedStableFunc(f.View().PersistentLocks, func(a, b PersistentLock) int { return cmp.Compare(b.Lasts(), a.Lasts()) })
 }
 
 func TestConflictingReportsResolveTheSameInAnyOrder(t *testing.T) {
@@ -82,7 +82,7 @@ func TestConflictingReportsResolveTheSameInAnyOrder(t *testing.T) {
 			f, apply := inGracePeriod()
 			apply(Restore{Locks: reports})
 			var got []wire.Restored
-			for _, l := range allOutlasting(f) {
+			for _, l := range persistentLocks(f) {
 				l.Limit = min(l.Limit, 1) // the second holder's is raised
 				l.Since = 0               // the reports have none, so it is the entry's time
 				got = append(got, l.Restored)
@@ -97,7 +97,7 @@ func TestConflictingReportsResolveTheSameInAnyOrder(t *testing.T) {
 func TestNothingIsRestoredAfterTheGracePeriod(t *testing.T) {
 	f, apply := inGracePeriod()
 	result := apply(EndGracePeriod{Term: 1}, Restore{Locks: []wire.Restored{report("k", wire.Exclusive, 1, 90)}})
-	if code, locks := result.Replies[1].Code, allOutlasting(f); code != wire.CodeStale || len(locks) > 0 {
+	if code, locks := result.Replies[1].Code, persistentLocks(f); code != wire.CodeStale || len(locks) > 0 {
 		t.Errorf("got code %d and the locks %v, want CodeStale and none", code, locks)
 	}
 }
@@ -139,41 +139,41 @@ func TestPreviewLeavesTheStateAlone(t *testing.T) {
 	}
 }
 
-// An outlastingCopy follows the outlasting locks as a leader does: it only reads those again that a
+// An persistentCopy follows the persistent locks as a leader does: it only reads those again that a
 // Result lists.
-type outlastingCopy map[uint64]Outlasting
+type persistentCopy map[uint64]PersistentLock
 
 // check updates c, and compares it with the requests in the state.
-func (c outlastingCopy) check(t rapid.TB, res *Result, after *View) {
+func (c persistentCopy) check(t rapid.TB, res *Result, after *View) {
 	t.Helper()
-	for _, id := range res.Outlasting {
+	for _, id := range res.Persistent {
 		delete(c, id)
-		if l, exists := after.Outlasting(id); exists {
+		if l, exists := after.PersistentLock(id); exists {
 			c[id] = l
 		}
 	}
-	var want, copied []Outlasting
+	var want, copied []PersistentLock
 	concrete(after.s.requests).Ascend(func(r *request) bool {
 		if r.state == cooling || r.state == granted && (r.isDetached() || r.extras != nil && r.extras.cooldown > 0) {
-			want = append(want, after.s.outlastingOf(r))
+			want = append(want, after.s.persistentOf(r))
 		}
 		return true
 	})
-	slices.SortFunc(want, func(a, b Outlasting) int { return cmp.Compare(a.Fence, b.Fence) })
-	if got := slices.Collect(after.AllOutlasting); !reflect.DeepEqual(got, want) {
-		t.Fatalf("entry %d: AllOutlasting yields %+v, want %+v", res.Index, got, want)
+	slices.SortFunc(want, func(a, b PersistentLock) int { return cmp.Compare(a.Fence, b.Fence) })
+	if got := slices.Collect(after.PersistentLocks); !reflect.DeepEqual(got, want) {
+		t.Fatalf("entry %d: PersistentLocks yields %+v, want %+v", res.Index, got, want)
 	}
 	for _, id := range slices.Sorted(maps.Keys(c)) {
 		copied = append(copied, c[id])
 	}
-	isCurrent := func(old, l Outlasting) bool {
+	isCurrent := func(old, l PersistentLock) bool {
 		if l.Armed != 0 && l.Left <= old.Left { // PassTime lists no locks
 			old.Left = l.Left
 		}
 		return reflect.DeepEqual(old, l)
 	}
 	if !slices.EqualFunc(copied, want, isCurrent) {
-		t.Fatalf("entry %d lists %v, which leads to %+v, want %+v", res.Index, res.Outlasting, copied, want)
+		t.Fatalf("entry %d lists %v, which leads to %+v, want %+v", res.Index, res.Persistent, copied, want)
 	}
 }
 
@@ -192,7 +192,7 @@ func restoreAtRandom(t *testing.T, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	graceEnds, formatRises := 1+rng.Uint64N(40), rng.Uint64N(2)*rng.Uint64N(80)
 	f, _ := inGracePeriodOf(RestoreVersion, 2)
-	loaded, outlasting := mustRestore(t, snapshotOf(t, f.View())), outlastingCopy{}
+	loaded, persistent := mustRestore(t, snapshotOf(t, f.View())), persistentCopy{}
 	for seq := uint64(1); seq <= 80; seq++ {
 		format, commands := uint64(RestoreVersion), randomRestoreStep(rng, seq, f.View())
 		if seq > formatRises {
@@ -206,10 +206,10 @@ func restoreAtRandom(t *testing.T, seed uint64) {
 			t.Fatalf("step %d: got %v and\n%safter a snapshot, want\n%s", seq, res.Err, showResult(again), showResult(res))
 		}
 		checkServed(t, f.m)
-		outlasting.check(t, res, f.View())
+		persistent.check(t, res, f.View())
 		saved := snapshotOf(t, f.View())
 		loaded = mustRestore(t, saved)
-		if got, want := fmt.Sprint(f.m.tally, f.m.holders, allOutlasting(f)), fmt.Sprint(loaded.m.tally, loaded.m.holders, allOutlasting(loaded)); got != want {
+		if got, want := fmt.Sprint(f.m.tally, f.m.holders, persistentLocks(f)), fmt.Sprint(loaded.m.tally, loaded.m.holders, persistentLocks(loaded)); got != want {
 			t.Fatalf("step %d: the totals and the index are %s, want %s", seq, got, want)
 		}
 		if got, want := indexesOf(f), indexesOf(loaded); got != want {

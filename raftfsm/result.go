@@ -29,8 +29,8 @@ type Result struct {
 	Ignored []wire.Origin
 	// Revoked lists the fencing tokens of grants whose revocation has completed.
 	Revoked []uint64
-	// Outlasting lists the IDs of the outlasting locks that may have begun, changed or ended.
-	Outlasting []uint64
+	// Persistent lists the IDs of the persistent locks that may have begun, changed or ended.
+	Persistent []uint64
 }
 
 // NoticeKind is the kind of a Notice.

@@ -52,7 +52,7 @@ func TestARestoredCooldownIsACooldown(t *testing.T) {
 			t.Errorf("mode %d: got a cooldown of %d ms and %+v, want the longest report's 90 ms and no grant", mode, left, c)
 		}
 		expireTimers(f, f.View().Index()+1, 1)
-		if g, _ := f.View().Grant("k", 0); g.Seq != 2 || f.View().HasStandIn(7) || len(allOutlasting(f)) > 0 {
+		if g, _ := f.View().Grant("k", 0); g.Seq != 2 || f.View().HasStandIn(7) || len(persistentLocks(f)) > 0 {
 			t.Errorf("mode %d: after the expiry, got\n%swant only the waiter's grant", mode, dump(f.View()))
 		}
 	}
@@ -68,8 +68,8 @@ func TestAStandInKeepsItsHolderAndStart(t *testing.T) {
 		if g, _ := v.Grant("k", 0); v.Describe(g).Process != "web-1" || g.Since != 1234 || g.Where != "an earlier cluster, by web-1" {
 			t.Errorf("%s: Grant() = %+v, want web-1 since 1234", name, g)
 		}
-		if got, _ := v.Outlasting(7); !reflect.DeepEqual(got.Restored, l) {
-			t.Errorf("%s: Outlasting() = %+v, want %+v", name, got, l)
+		if got, _ := v.PersistentLock(7); !reflect.DeepEqual(got.Restored, l) {
+			t.Errorf("%s: PersistentLock() = %+v, want %+v", name, got, l)
 		}
 	}
 }
@@ -87,7 +87,7 @@ func TestFormat4HasNoneOfTheAdditions(t *testing.T) {
 	if merge, adopt := res.Replies[0].Code, outcomeOf(res, 1).Code; merge != wire.CodeInvalid || adopt != wire.CodeNotHeld {
 		t.Errorf("got the codes %d for Merge and %d for an adoption, want CodeInvalid and CodeNotHeld", merge, adopt)
 	}
-	if locks := allOutlasting(f); len(locks) != 1 || locks[0].Left != 50 || f.View().HasStandIn(7) {
+	if locks := persistentLocks(f); len(locks) != 1 || locks[0].Left != 50 || f.View().HasStandIn(7) {
 		t.Errorf("after force-unlocks, got %+v, want only a cooldown of 50 ms that is no stand-in", locks)
 	}
 }
@@ -110,8 +110,8 @@ func TestAnAdoptedStandInGetsNewTokensAndKeepsItsHandle(t *testing.T) {
 
 		apply(opsOf(2, wire.Op{Kind: wire.OpSetTimeLimit, Seq: 4, Options: &wire.RequestOptions{Time: 70, Revision: 1}}), Close{Session: 2})
 		f = mustRestore(t, snapshotOf(t, f.View()))
-		if l, _ := f.View().Outlasting(7); l.Check != oldHandle(7).Check() || l.Left != 70 {
-			t.Errorf("mode %d: Outlasting() = %+v, want the original handle and 70 ms", mode, l)
+		if l, _ := f.View().PersistentLock(7); l.Check != oldHandle(7).Check() || l.Left != 70 {
+			t.Errorf("mode %d: PersistentLock() = %+v, want the original handle and 70 ms", mode, l)
 		}
 		submitIn(Version, f, opsOf(1, wire.Op{Kind: wire.OpRelease, Seq: 5, Options: &wire.RequestOptions{Handle: oldHandle(7)}}))
 		if c := f.View().Counters(); c.Holders != 1 || c.Grants != 2 || c.Releases != 1 {
@@ -144,15 +144,15 @@ func TestTheCooldownOfAStandInKeepsItsID(t *testing.T) {
 		l.Cooldown = 50
 		apply(restoring(l), EndGracePeriod{Term: 1})
 		res := apply(end, Extend{Handle: oldHandle(7), Time: 5})
-		got, _ := mustRestore(t, snapshotOf(t, f.View())).View().Outlasting(7)
-		if !got.IsCooldown() || got.Lasts() != 50 || !slices.Equal(res.Outlasting, []uint64{7}) || res.Replies[1].Code != wire.CodeNotHeld {
-			t.Errorf("%s: got %+v, the IDs %v and %+v for Extend, want a cooldown of 50 ms with the ID 7, and CodeNotHeld", name, got, res.Outlasting, res.Replies[1])
+		got, _ := mustRestore(t, snapshotOf(t, f.View())).View().PersistentLock(7)
+		if !got.IsCooldown() || got.Lasts() != 50 || !slices.Equal(res.Persistent, []uint64{7}) || res.Replies[1].Code != wire.CodeNotHeld {
+			t.Errorf("%s: got %+v, the IDs %v and %+v for Extend, want a cooldown of 50 ms with the ID 7, and CodeNotHeld", name, got, res.Persistent, res.Replies[1])
 		}
 	}
 }
 
 // No View is taken between these entries, so the requests change in place.
-func TestAResultListsTheOutlastingLocksThatChange(t *testing.T) {
+func TestAResultListsThePersistentLocksThatChange(t *testing.T) {
 	f, apply := inGracePeriod()
 	apply(EndGracePeriod{Term: 1})
 	for _, c := range []struct {
@@ -169,12 +169,12 @@ func TestAResultListsTheOutlastingLocksThatChange(t *testing.T) {
 		{"an unlock", opsOf(1, finish(2)), []uint64{1002}},
 		{"a job's record", opsOf(1, requestOp(3, wire.RequestOptions{Keys: []string{wire.RecordPrefix + "k"}, Cooldown: 50})), nil},
 	} {
-		if got := apply(c.command).Outlasting; !slices.Equal(got, c.want) {
+		if got := apply(c.command).Persistent; !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 		}
 	}
-	if got := allOutlasting(f); len(got) > 0 {
-		t.Errorf("got %+v, want no outlasting lock", got)
+	if got := persistentLocks(f); len(got) > 0 {
+		t.Errorf("got %+v, want no persistent lock", got)
 	}
 }
 
@@ -249,7 +249,7 @@ func TestMergeProlongsAnExtendedStandIn(t *testing.T) {
 	apply(restoring(l), EndGracePeriod{Term: 1}, Extend{Handle: oldHandle(7), Time: 30})
 	// The other cluster saw it expire.
 	res := apply(merging(reportCooldown("k", wire.Exclusive, 7, 90)))
-	if got, _ := f.View().Outlasting(7); got.Check != l.Check || got.Lasts() != 90 || len(res.Armed) != 1 || res.Armed[0].Left != 70 {
+	if got, _ := f.View().PersistentLock(7); got.Check != l.Check || got.Lasts() != 90 || len(res.Armed) != 1 || res.Armed[0].Left != 70 {
 		t.Errorf("got %+v and the timers %+v, want the same handle, and 70 ms before its cooldown", got, res.Armed)
 	}
 }
@@ -271,7 +271,7 @@ func TestAStandInKeepsItsValueFromValueVersionOn(t *testing.T) {
 		first, longer := report("V", wire.Exclusive, 2, 5000), report("V", wire.Exclusive, 2, 9000)
 		first.Value = []byte("export 7")
 		submitIn(version, f, Merge{Locks: []wire.Restored{first, longer}})
-		if got, _ := f.View().Outlasting(2); string(got.Value) != want || got.Left != longer.Left {
+		if got, _ := f.View().PersistentLock(2); string(got.Value) != want || got.Left != longer.Left {
 			t.Errorf("format %d: got %+v, want the longer report with the value %q", version, got, want)
 		}
 	}

@@ -166,7 +166,7 @@ func (m *machine) withdraw(r *request, why cause, count *uint64) {
 // terminates, or when the session gives r up for an adoption that has since been cancelled. The
 // caller must already have removed r from m.requests.
 func (m *machine) detach(ses *session, r *request) {
-	if ses != nil && r.isOutlasting() {
+	if ses != nil && r.isPersistent() {
 		m.noteDeparture(ses)
 	}
 	x := r.cloneExtras()

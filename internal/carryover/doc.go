@@ -9,7 +9,7 @@
 //
 // Invariant: a detached lock or cooldown is waited out by the next cluster, or stored before its
 // caller learns of it, or refused. The leader decides which (Handler.retention), and a session asks
-// for these terms through its Caller:
+// for this policy through its Caller:
 //
 //   - With a DataDir, the commit stores the lock.
 //   - With a witness, the caller waits after the commit until the witness covers the lock. For a
@@ -26,7 +26,7 @@
 // a new token. The next leader hears of it from three sources, which don't know of each other:
 //
 //   - The witness has the long locks, even if no process survives.
-//   - The holder's session reports its own locks (Caller.Restate).
+//   - The holder's session reports its own locks (Caller.ReportLocks).
 //   - A voter or standby reports all locks in its copy of the old state (Survivor).
 //
 // If the witness has the long locks, a report only adds the short ones, so that their holders can
@@ -54,10 +54,11 @@
 //   - raftfsm (restore.go) creates the stand-ins, because every replica must reach the same state.
 //   - leader (restore.go) commits them and drops repeated reports. What it remembers for that is
 //     only valid in one term.
-//   - session (terms.go, record.go, lasting.go) holds a grant back until it is covered, and knows
-//     which locks this process has. Both change with the requests, under the session's mutex.
+//   - session (policy.go, record.go, persistent.go) holds a grant back until it is covered, and
+//     knows which locks this process has. Both change with the requests, under the session's mutex.
 //   - formation/witness/record defines what is stored, which every later release must read.
-//     formation/lockpages writes and reads it, because a write only counts under the lease.
+//     formation/lockpages writes and reads it, because a write only counts under the lease. It
+//     supplies each heartbeat, so it is below formation/witness, on which this package builds.
 //   - formation/grace ends the grace period, which has other conditions too.
 //   - jobs (restore.go) encodes a job's state, and is the only package that can interpret it.
 //

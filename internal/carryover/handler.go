@@ -37,20 +37,20 @@ func (h *Handler) retention(term *leader.Term) wire.Retention {
 	return wire.InLog
 }
 
-// HandleTerms handles wire.CallTerms.
-func (h *Handler) HandleTerms(term *leader.Term, body []byte) ([]byte, error) {
-	call, err := wire.DecodeTermsCall(body)
+// HandlePolicy handles wire.CallPolicy.
+func (h *Handler) HandlePolicy(term *leader.Term, body []byte) ([]byte, error) {
+	call, err := wire.DecodePolicyCall(body)
 	if err != nil {
 		return nil, err
 	}
-	terms := wire.Terms{Retention: h.retention(term)}
-	if terms.Retention == wire.InWitness && h.witness.IsConfigured() {
-		terms.WitnessFails = h.witness.KeeperOf(term).Failure() != nil
+	policy := wire.DetachedPolicy{Retention: h.retention(term)}
+	if policy.Retention == wire.InWitness && h.witness.IsConfigured() {
+		policy.WitnessFails = h.witness.KeeperOf(term).Failure() != nil
 	}
-	if terms.Retention == wire.Refused && call.Wanted > 0 {
+	if policy.Retention == wire.Refused && call.Wanted > 0 {
 		h.dashboard.RecordRefusedLock(call.Wanted)
 	}
-	return terms.Encode(), nil
+	return policy.Encode(), nil
 }
 
 // HandleRecord handles wire.CallRecord.
@@ -71,30 +71,30 @@ func (h *Handler) HandleRecord(ctx context.Context, term *leader.Term, body []by
 	return reply.Encode(), err
 }
 
-// HandleRestate handles wire.CallRestate.
+// HandleLockReport handles wire.CallLockReport.
 //
 // Invariant: it waits until the witness's locks are restored. The caller's session may be about to
 // release one of them, and must find its stand-in.
-func (h *Handler) HandleRestate(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
-	call, err := wire.DecodeRestateCall(body)
+func (h *Handler) HandleLockReport(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
+	call, err := wire.DecodeLockReport(body)
 	if err != nil {
 		return nil, err
 	}
-	isListed, err := h.witness.AwaitInherited(ctx, term)
+	isComplete, err := h.witness.AwaitRestored(ctx, term)
 	if err != nil {
 		return nil, err
 	}
-	if isListed && !call.IsFinal { // the survivor may not know that a lock has ended
+	if isComplete && !call.IsFinal { // the survivor may not know that a lock has ended
 		call.Locks = slices.DeleteFunc(call.Locks, needsWitness)
 	}
-	if err := term.Restate(ctx, call); err != nil {
+	if err := term.ReportLocks(ctx, call); err != nil {
 		return nil, err
 	}
 	view := term.View()
 	if view.Dissolved() { // the report may still be in time for the next cluster
 		return nil, errors.New("the cluster has dissolved")
 	}
-	return wire.RestateReply{IsInTime: view.InGracePeriod(), IsListed: isListed}.Encode(), nil
+	return wire.LockReportReply{IsInTime: view.InGracePeriod(), IsComplete: isComplete}.Encode(), nil
 }
 
 // RefusesExtension returns the lock that call names, and reports whether the cluster must refuse to
@@ -103,7 +103,7 @@ func (h *Handler) RefusesExtension(term *leader.Term, call wire.ExtendCall) (_ w
 	if h.retention(term) != wire.Refused {
 		return wire.Restored{}, false
 	}
-	l, exists := term.View().Outlasting(call.Handle.Fence)
+	l, exists := term.View().PersistentLock(call.Handle.Fence)
 	ttl, _ := term.Replica.FSM.SessionTTL()
 	wanted := time.Duration(call.Time+l.Cooldown) * time.Millisecond
 	if !exists || l.Check != call.Handle.Check() || wanted <= ttl || wire.IsGocronLock(l.Keys) {

@@ -19,7 +19,7 @@ func TestADissolvedClusterDoesNotCallAReportLate(t *testing.T) {
 		}
 		report := wire.NewWriter()
 		wire.EncodeRestored(report, []wire.Restored{{Keys: []string{"k"}, Fence: 7, Check: wire.NoHandle, Left: 60_000}})
-		if reply, err := lead.Carryover.Handler.HandleRestate(t.Context(), term, report.Bytes()); err == nil {
+		if reply, err := lead.Carryover.Handler.HandleLockReport(t.Context(), term, report.Bytes()); err == nil {
 			t.Errorf("got the reply %x, want an error, so that the caller retries", reply)
 		}
 	})

@@ -10,26 +10,27 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// maxRestateBytes is the size at which a part of a report is full.
-const maxRestateBytes = 256 << 10
+// maxReportBytes is the size at which a part of a report is full.
+const maxReportBytes = 256 << 10
 
 // A report is what a Caller or Survivor has yet to tell one cluster.
 type report struct {
 	locks   []wire.Restored
 	date    time.Time // the locks' times count from here
-	isFinal bool      // see wire.RestateCall
+	isFinal bool      // see wire.LockReport
 }
 
-// restate sends r in parts, and returns the leader's last reply. The first part is small, because
-// it usually finds that the leader has no use for the others. Those get more time than the timeout.
+// reportLocks sends r in parts, and returns the leader's last reply. The first part is small,
+// because it usually finds that the leader has no use for the others. Those get more time than the
+// timeout.
 //
 // Invariant: a part that has succeeded is removed from r. The grace period waits for a report, and
 // would never end if one that takes longer than its connection lasts started over each time.
-func (k leaderLink) restate(ctx context.Context, r *report, timeout time.Duration) (wire.RestateReply, error) {
-	call := wire.RestateCall{Report: rand.Uint64(), IsFinal: r.isFinal}
+func (k leaderLink) reportLocks(ctx context.Context, r *report, timeout time.Duration) (wire.LockReportReply, error) {
+	call := wire.LockReport{Report: rand.Uint64(), IsFinal: r.isFinal}
 	for count, limit := min(len(r.locks), wire.MaxRestored), timeout; ; count, limit = nextPart(r.locks), timeout+base.TaskTimeout {
 		call.Locks, call.HasMore = wire.Remaining(r.locks[:count], time.Since(r.date)), count < len(r.locks)
-		reply, err := k.restatePart(ctx, call, limit)
+		reply, err := k.reportPart(ctx, call, limit)
 		if err != nil {
 			return reply, err
 		}
@@ -37,7 +38,7 @@ func (k leaderLink) restate(ctx context.Context, r *report, timeout time.Duratio
 		if !call.HasMore || !reply.IsInTime && !r.isFinal {
 			return reply, nil
 		}
-		if reply.IsListed && !r.isFinal {
+		if reply.IsComplete && !r.isFinal {
 			r.locks = slices.DeleteFunc(slices.Clone(r.locks), needsWitness)
 		}
 	}
@@ -45,20 +46,20 @@ func (k leaderLink) restate(ctx context.Context, r *report, timeout time.Duratio
 
 // nextPart returns how many of locks fit in one call.
 func nextPart(locks []wire.Restored) (count int) {
-	for size := 0; count < min(len(locks), wire.MaxRestated) && size < maxRestateBytes; count++ {
+	for size := 0; count < min(len(locks), wire.MaxReportedLocks) && size < maxReportBytes; count++ {
 		size += locks[count].Size()
 	}
 	return count
 }
 
-func (k leaderLink) restatePart(ctx context.Context, call wire.RestateCall, timeout time.Duration) (wire.RestateReply, error) {
+func (k leaderLink) reportPart(ctx context.Context, call wire.LockReport, timeout time.Duration) (wire.LockReportReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	reply, err := k.ask(ctx, wire.CallRestate, call.Encode())
+	reply, err := k.ask(ctx, wire.CallLockReport, call.Encode())
 	if err != nil {
-		return wire.RestateReply{}, err
+		return wire.LockReportReply{}, err
 	}
-	return wire.DecodeRestateReply(reply)
+	return wire.DecodeLockReportReply(reply)
 }
 
 // needsWitness reports whether the witness stores l before its caller learns of it. A witness that

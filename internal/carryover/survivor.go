@@ -117,7 +117,7 @@ func (s *Survivor) abandoned(rep *replica.Replica) {
 		}
 	}
 	if isRecent {
-		for lock := range view.AllOutlasting {
+		for lock := range view.PersistentLocks {
 			if !jobs.StoresState(view, lock.Restored) {
 				left.locks = append(left.locks, lock.Restored)
 			}
@@ -139,20 +139,20 @@ func (s *Survivor) passOn(left remains) {
 	for {
 		var next wire.UUID
 		var r report // for next
-		reply, err := peers.RetryRead(s.life.Context(), s.peers, func() (wire.RestateReply, error) {
+		reply, err := peers.RetryRead(s.life.Context(), s.peers, func() (wire.LockReportReply, error) {
 			switch current := s.identity.ClusterID(); {
 			case current.IsZero() || current == left.cluster:
-				return wire.RestateReply{}, errors.New("there is no new cluster yet")
+				return wire.LockReportReply{}, errors.New("there is no new cluster yet")
 			case current != next:
 				next, r = current, report{left.locks, left.date, left.isFinal && !slices.Contains(left.predecessors, current)}
 			}
 			// Even an empty report shows whether it is in time.
-			return s.leader.restate(s.life.Context(), &r, base.TaskTimeout)
+			return s.leader.reportLocks(s.life.Context(), &r, base.TaskTimeout)
 		})
 		if err != nil {
 			return
 		}
-		if reply.IsListed { // the record has the pauses, and this copy may be older
+		if reply.IsComplete { // the record has the pauses, and this copy may be older
 			left.pauses, left.atRisk = nil, jobs.Loss{}
 		}
 		if !reply.IsInTime {

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// restateSlack is added to the time of a lock that a survivor reports. Each survivor measures that
+	// reportSlack is added to the time of a lock that a survivor reports. Each survivor measures that
 	// time separately, and without slack, every report that is a millisecond longer would be news.
-	restateSlack = time.Second
+	reportSlack = time.Second
 	// reportTimeout is how long the grace period waits for the next part of a survivor's report.
 	reportTimeout = base.TaskTimeout
 	// maxRestoring is how many locks are proposed without waiting for a commit.
@@ -29,15 +29,15 @@ func (t *Term) Restore(ctx context.Context, locks []wire.Restored) error {
 	return t.restore(ctx, locks, 0)
 }
 
-// Restate is like Restore, for one part of a survivor's report. The grace period waits for the
+// ReportLocks is like Restore, for one part of a survivor's report. The grace period waits for the
 // rest.
-func (t *Term) Restate(ctx context.Context, call wire.RestateCall) error {
+func (t *Term) ReportLocks(ctx context.Context, call wire.LockReport) error {
 	t.restorer.noteReport(call.Report, true)
 	defer t.restorer.noteReport(call.Report, call.HasMore)
 	if call.IsFinal && !t.View().IsNew() { // that cluster has run beside this one
 		return t.commitLocks(ctx, call.Locks, func(some []wire.Restored) raftfsm.Command { return raftfsm.Merge{Locks: some} })
 	}
-	return t.restore(ctx, call.Locks, restateSlack)
+	return t.restore(ctx, call.Locks, reportSlack)
 }
 
 // AwaitsReports reports whether a survivor is in the middle of a report.

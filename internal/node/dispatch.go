@@ -90,10 +90,10 @@ func (n *Node) handleCall(ctx context.Context, from wire.Hello, kind uint8, body
 		return reads.HandleJobs(ctx, term, body)
 	case wire.CallExtend:
 		return reads.HandleExtend(ctx, term, body, n.Carryover.Handler.RefusesExtension)
-	case wire.CallRestate:
-		return n.Carryover.Handler.HandleRestate(ctx, term, body)
-	case wire.CallTerms:
-		return n.Carryover.Handler.HandleTerms(term, body)
+	case wire.CallLockReport:
+		return n.Carryover.Handler.HandleLockReport(ctx, term, body)
+	case wire.CallPolicy:
+		return n.Carryover.Handler.HandlePolicy(term, body)
 	case wire.CallRecord:
 		return n.Carryover.Handler.HandleRecord(ctx, term, body)
 	case wire.CallConfirm:

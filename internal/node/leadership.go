@@ -172,8 +172,8 @@ func (n *Node) IsLeader() bool {
 // RouteResult passes the result of an applied entry to the leadership term, if there is one.
 func (n *Node) RouteResult(r *raftfsm.Result) {
 	if term := n.Term(); term != nil {
-		if len(r.Outlasting) > 0 {
-			n.Witness.NoteChanged(r.Outlasting)
+		if len(r.Persistent) > 0 {
+			n.Witness.NoteChanged(r.Persistent)
 		}
 		term.Deliver(r)
 	}

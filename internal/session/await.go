@@ -45,7 +45,7 @@ func (m *Manager) await(ctx context.Context, g *Grant) (err error) {
 	for {
 		select {
 		case <-woken:
-			if g.outlasts {
+			if g.isPersistent {
 				if err := m.awaitRecord(ctx, g); err != nil {
 					return m.withdraw(g, err, time.Since(m.started)-began)
 				}
@@ -116,7 +116,7 @@ func (m *Manager) take(g *Grant, waited time.Duration) (bool, error) {
 		if g.isUnrecorded() {
 			return false, nil
 		}
-		m.lasting.add(g, m.now)
+		m.persistent.add(g, m.now)
 		m.requests.hold(g)
 		g.wake = nil
 		m.meter.measureGrant(g, m.now, waited)
@@ -185,10 +185,10 @@ func (m *Manager) withdraw(g *Grant, ended error, waited time.Duration) error {
 	return err
 }
 
-// addLocked registers g with the next sequence number, and postpones it if the terms say so.
+// addLocked registers g with the next sequence number, and postpones it if the policy says so.
 func (m *Manager) addLocked(g *Grant) {
 	m.requests.add(g)
-	m.applyTermsLocked(g)
+	m.applyPolicyLocked(g)
 }
 
 // closeDoneLocked cancels a held grant's contexts, closes Done and moves g to finishing. The caller

@@ -107,7 +107,7 @@ func (m *Manager) useLink(link wire.Link, s *sink, failedAttempts int) {
 	defer link.Close()
 	defer m.unlink()
 	s.lastHeard = m.cfg.Clock.Now()
-	m.refreshTerms()
+	m.refreshPolicy()
 	for m.ctx.Err() == nil && m.needsLink() {
 		fresh := false
 		if m.Session() == 0 {
@@ -129,8 +129,8 @@ func (m *Manager) useLink(link wire.Link, s *sink, failedAttempts int) {
 			m.cfg.Logger.Debug("the link to the leader failed", "error", err)
 			return
 		}
-		if err := m.restate(m.createTimeout(s, failedAttempts)); err != nil {
-			m.cfg.Logger.Debug("cannot restate the detached locks", "error", err)
+		if err := m.reportLocks(m.createTimeout(s, failedAttempts)); err != nil {
+			m.cfg.Logger.Debug("cannot report the detached locks", "error", err)
 			return
 		}
 		m.attach(link, session)

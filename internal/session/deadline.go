@@ -114,7 +114,7 @@ func (m *Manager) loseLocked(why string) {
 		if g.isDetached() && noCallerHoldsIt && !g.isFinal() {
 			again = append(again, m.newReturnLocked(g))
 		}
-		m.lasting.noteSessionLost(g, m.now+m.lease.ttl())
+		m.persistent.noteSessionLost(g, m.now+m.lease.ttl())
 		switch {
 		case g.state == finishing:
 			m.failLocked(g, fmt.Errorf("%s: %w", g.describe(), base.ErrSessionLost))
@@ -165,7 +165,7 @@ func (m *Manager) establish(session uint64, sent, ttl time.Duration) bool {
 		return false
 	}
 	m.lease.begin(session, sent)
-	m.terms.forgetOld()
+	m.policy.forgetOld()
 	m.renumberLocked(m.requests.inOrder()) // closes gaps in the sequence numbers
 	base.Wake(m.rearm)
 	m.notifyLocked()

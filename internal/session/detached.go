@@ -128,7 +128,7 @@ func (m *Manager) needsRestartLocked(g *Grant) bool {
 // Drain waits for the reply, unless g only stores the state of a background job and so blocks
 // nobody.
 func (m *Manager) newReturnLocked(g *Grant) *Grant {
-	m.lasting.add(g, m.now) // in case no caller has taken g
+	m.persistent.add(g, m.now) // in case no caller has taken g
 	h := g.handleLocked()
 	x := &extras{handle: &h, options: &wire.RequestOptions{Handle: h}, unawaited: g.isRecord()}
 	r := &Grant{m: m, kind: kindReturn, release: true, extras: x}

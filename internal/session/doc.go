@@ -42,7 +42,7 @@
 //   - lock.go, await.go, gather.go, send.go and outcome.go: the path of a request, in this order
 //   - grace.go: try-locks that wait out a grace period
 //   - update.go, handle.go, detached.go, expiry.go, contexts.go and standing.go: grant features
-//   - terms.go, record.go and lasting.go: detached locks and cooldowns in the next cluster
+//   - policy.go, record.go and persistent.go: detached locks and cooldowns in the next cluster
 //   - blocker.go, callsite.go and leaks.go: diagnostics for stuck keys
 //   - connect.go, renew.go and deadline.go: leader changes, renewals and the loss of the session
 //   - observers.go, reasons.go and tally.go: reports and statistics of lock calls

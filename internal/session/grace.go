@@ -25,7 +25,7 @@ type postponedTries struct {
 }
 
 // isPostponed reports whether g is waiting to be retried, after a grace period or because of
-// the cluster's terms.
+// the cluster's policy.
 func (g *Grant) isPostponed() bool {
 	return g.state == waiting && g.extras != nil && g.extras.postponed
 }

@@ -27,8 +27,8 @@ import (
 //	waiting    OutQueued                             waiting    -
 //	waiting    blocker refresh is due                waiting    first op again
 //	waiting    OutFailed: grace period               waiting    OpForget; later, retry
-//	waiting    the terms hold it back                waiting    OpForget; later, retry
-//	waiting    the terms refuse it                   finished   -
+//	waiting    the policy holds it back               waiting    OpForget; later, retry
+//	waiting    the policy refuses it                  finished   -
 //	waiting    a session is established              waiting    first op, renumbered
 //	waiting    OutGranted, OutAdopted                granted    -
 //	waiting    OutGranted for a detached lock        detaching  OpSetTimeLimit
@@ -117,12 +117,12 @@ type Grant struct {
 	// cleared when the leak detector first visits the grant or when Done closes.
 	acquireSite atomic.Pointer[AcquireSite]
 
-	kind       requestKind
-	try        bool
-	measured   bool // the request is included in the metrics
-	async      bool // Release doesn't wait for the leader
-	outlasts   bool // the lock is detached or has a cooldown, and the Manager has a Carryover
-	background bool // the request was made by a background job, such as a cron job
+	kind         requestKind
+	try          bool
+	measured     bool // the request is included in the metrics
+	async        bool // Release doesn't wait for the leader
+	isPersistent bool // the lock is detached or has a cooldown, and the Manager has a Carryover
+	background   bool // the request was made by a background job, such as a cron job
 
 	state   state // guarded by m.mu, like all fields below
 	sent    bool  // an operation may have reached the leader under the current session
@@ -163,7 +163,7 @@ type extras struct {
 
 	beganUnlinked bool          // the request began while there was no link
 	orderlyCancel bool          // don't count a cancellation as a timeout in the statistics
-	postponed     bool          // the request is waiting out a grace period or the cluster's terms
+	postponed     bool          // the request is waiting out a grace period or the cluster's policy
 	unreachable   bool          // true if the program dropped the lock without unlocking it
 	hasHandle     bool          // Handle was called, so any process may release the grant
 	overtaken     bool          // a storage guard saw a higher fencing token while we held the lock
@@ -334,7 +334,7 @@ func (g *Grant) Release(ctx context.Context) error {
 	if errors.Is(err, base.ErrNotHeld) {
 		g.awaitReturn(ctx)
 	}
-	if g.outlasts || g.kind == kindAdopt {
+	if g.isPersistent || g.kind == kindAdopt {
 		g.recordRelease(ctx, err == nil)
 	}
 	g.call.afterUnlock()

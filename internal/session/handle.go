@@ -56,7 +56,7 @@ func (m *Manager) releaseOnce(ctx context.Context, h wire.Handle) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err == nil {
-		m.lasting.noteReleased(h, m.now)
+		m.persistent.noteReleased(h, m.now)
 	}
 	return err
 }
@@ -69,7 +69,7 @@ func (m *Manager) Extend(ctx context.Context, h wire.Handle, d time.Duration, co
 		cluster, began := m.cfg.Carryover.Cluster(), m.cfg.Clock.Now()
 		cooldown, err := commit()
 		if errors.Is(err, ErrRefused) {
-			return m.terms.refusal(d+cooldown, m.lease.ttl())
+			return m.policy.refusal(d+cooldown, m.lease.ttl())
 		}
 		m.noteExtension(h, began, d, err)
 		if err == nil {
@@ -86,7 +86,7 @@ func (m *Manager) Extend(ctx context.Context, h wire.Handle, d time.Duration, co
 func (m *Manager) noteExtension(h wire.Handle, began, d time.Duration, result error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.lasting.noteExtension(h, began, d, result)
+	m.persistent.noteExtension(h, began, d, result)
 }
 
 // Adopt moves the grant that h identifies to this process. The grant gets a new fencing token, and

@@ -48,7 +48,7 @@ func Start(cfg Config) (*Manager, error) {
 		requests: newRequests(rearm),
 		outbox:   outbox{clock: cfg.Clock, sendAfter: cfg.SendAfter, queued: make(chan struct{}, 1)},
 		wakeups:  newWakeups(),
-		terms:    terms{clock: cfg.Clock, logger: cfg.Logger},
+		policy:   policy{clock: cfg.Clock, logger: cfg.Logger},
 		meter:    meter{started: started, logger: cfg.Logger},
 	}
 	m.lease.sessionTTL.Store(int64(cfg.TTL))

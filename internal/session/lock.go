@@ -75,7 +75,7 @@ func (m *Manager) Lock(ctx context.Context, r Request) (*Grant, error) {
 		return nil, fmt.Errorf("lock: %w", err)
 	}
 	g := &Grant{m: m, key: r.Keys[0], try: r.Try, call: r.Call, measured: !r.Unmeasured, async: r.Async, background: r.Background}
-	g.outlasts = m.cfg.Carryover != nil && r.outlastsBy() > 0
+	g.isPersistent = m.cfg.Carryover != nil && r.persistsFor() > 0
 	if r.Call != nil {
 		r.Call.Mode = r.Mode
 	}

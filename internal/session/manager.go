@@ -77,16 +77,16 @@ type Manager struct {
 	estimate *base.Estimate // gives an upper bound on cfg.Clock, usually without a system call
 	now      time.Duration  // the latest reading or estimate of cfg.Clock
 
-	lease     lease          // the session, and until when it is valid
-	requests  requests       // every unfinished request
-	outbox    outbox         // the link, and what has yet to be sent on it
-	wakeups   wakeups        // the callers that an outcome has woken
-	closing   closing        // how far the shutdown has got
-	postponed postponedTries // the try-locks that wait out a grace period
-	terms     terms          // which detached locks and cooldowns the cluster allows
-	lasting   lastingLocks   // the locks to restate to the next cluster
-	meter     meter          // metrics and call statistics
-	leaks     leakDetector   // the search for forgotten unlocks
+	lease      lease           // the session, and until when it is valid
+	requests   requests        // every unfinished request
+	outbox     outbox          // the link, and what has yet to be sent on it
+	wakeups    wakeups         // the callers that an outcome has woken
+	closing    closing         // how far the shutdown has got
+	postponed  postponedTries  // the try-locks that wait out a grace period
+	policy     policy          // which detached locks and cooldowns the cluster allows
+	persistent persistentLocks // the locks to report to the next cluster
+	meter      meter           // metrics and call statistics
+	leaks      leakDetector    // the search for forgotten unlocks
 
 	linkChanged chan struct{} // closed and replaced when the link or the session changes
 	fatal       error         // the error that permanently prevents creating a session; nil if none

@@ -128,7 +128,7 @@ func (m *Manager) settledLocked(g *Grant, end error) {
 }
 
 func (m *Manager) endedLocked(g *Grant) {
-	m.lasting.noteEnded(g, m.now)
+	m.persistent.noteEnded(g, m.now)
 	switch g.state {
 	case finishing:
 		m.finishLocked(g, nil)

@@ -30,22 +30,22 @@ func (r *Request) lastsFor(ttl time.Duration) time.Duration {
 }
 
 // needsRecord reports whether the caller of a lock that lasts for d must ask the leader.
-func (t *terms) needsRecord(d, ttl time.Duration) bool {
+func (p *policy) needsRecord(d, ttl time.Duration) bool {
 	switch {
 	case d <= min(ttl, wire.ShortLimit): // the grace period or a clean shutdown covers it
 		return false
-	case !t.isKnown:
+	case !p.isKnown:
 		return true
-	case t.Retention != wire.InWitness:
+	case p.Retention != wire.InWitness:
 		return false
 	}
-	asked, isCovered := t.coverFor(d)
-	return !isCovered || t.clock.Now()-asked >= wire.CoveredFor
+	asked, isCovered := p.coverFor(d)
+	return !isCovered || p.clock.Now()-asked >= wire.CoveredFor
 }
 
 // coverFor returns when the Manager last asked for a reply that covers locks of duration d.
-func (t *terms) coverFor(d time.Duration) (latest time.Duration, isCovered bool) {
-	for upTo, asked := range t.covered {
+func (p *policy) coverFor(d time.Duration) (latest time.Duration, isCovered bool) {
+	for upTo, asked := range p.covered {
 		if upTo >= d {
 			latest, isCovered = max(latest, asked), true
 		}
@@ -54,21 +54,21 @@ func (t *terms) coverFor(d time.Duration) (latest time.Duration, isCovered bool)
 }
 
 // cover records a reply that covers locks of up to duration d, and when we asked for it.
-func (t *terms) cover(d, asked time.Duration) {
-	if t.covered == nil {
-		t.covered = map[time.Duration]time.Duration{}
+func (p *policy) cover(d, asked time.Duration) {
+	if p.covered == nil {
+		p.covered = map[time.Duration]time.Duration{}
 	}
-	t.covered[d] = max(t.covered[d], asked)
+	p.covered[d] = max(p.covered[d], asked)
 }
 
 // beginCoverRenewal reports whether the reply that covers locks of duration d is due for renewal.
 // If so, it assumes that the caller renews it now.
-func (t *terms) beginCoverRenewal(d, now time.Duration) bool {
-	asked, isCovered := t.coverFor(d)
-	if !isCovered || now-max(asked, t.renewedCover) < renewCoverAfter {
+func (p *policy) beginCoverRenewal(d, now time.Duration) bool {
+	asked, isCovered := p.coverFor(d)
+	if !isCovered || now-max(asked, p.renewedCover) < renewCoverAfter {
 		return false
 	}
-	t.renewedCover = now
+	p.renewedCover = now
 	return true
 }
 
@@ -88,10 +88,10 @@ func (m *Manager) beginRecord(call wire.RecordCall) *recording {
 
 func (m *Manager) beginRecordLocked(call wire.RecordCall) *recording {
 	r := &recording{RecordCall: call, session: m.lease.owner, asked: m.cfg.Clock.Now()}
-	if m.terms.needsRecord(call.Lasts, m.lease.ttl()) {
+	if m.policy.needsRecord(call.Lasts, m.lease.ttl()) {
 		return r
 	}
-	if m.terms.beginCoverRenewal(call.Lasts, r.asked) && m.ctx.Err() == nil {
+	if m.policy.beginCoverRenewal(call.Lasts, r.asked) && m.ctx.Err() == nil {
 		m.cfg.Spawner.GoIn(&m.wg, func() { // exits when the call times out
 			if reply, err := m.cfg.Carryover.Record(m.ctx, call); err == nil {
 				m.noteCovered(r, reply)
@@ -106,7 +106,7 @@ func (m *Manager) noteCovered(r *recording, reply wire.RecordReply) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if reply.Covered != 0 && m.lease.owner == r.session {
-		m.terms.cover(reply.Covered, r.asked)
+		m.policy.cover(reply.Covered, r.asked)
 	}
 }
 
@@ -121,7 +121,7 @@ func noRoomError(reply wire.RecordReply) error {
 
 // isUnrecorded reports whether g is granted, but its caller must still wait for the witness.
 func (g *Grant) isUnrecorded() bool {
-	return g.state == granted && g.outlastsBy() > 0 && !g.extras.isRecorded && !wire.IsGocronLock(g.extras.keys)
+	return g.state == granted && g.persistsFor() > 0 && !g.extras.isRecorded && !wire.IsGocronLock(g.extras.keys)
 }
 
 // awaitRecord blocks until the witness covers g, if g needs that. g stays pending meanwhile, so it
@@ -148,9 +148,9 @@ func (m *Manager) awaitRecord(ctx context.Context, g *Grant) error {
 	}
 	g.extras.blocker = blocker{}
 	switch {
-	case reply.IsRefused && g.mayBeRefused(g.outlastsBy(), m.lease.ttl()):
-		m.terms.Retention = wire.Refused
-		return m.terms.refusal(g.outlastsBy(), m.lease.ttl())
+	case reply.IsRefused && g.mayBeRefused(g.persistsFor(), m.lease.ttl()):
+		m.policy.Retention = wire.Refused
+		return m.policy.refusal(g.persistsFor(), m.lease.ttl())
 	case reply.NoRoom != "":
 		return noRoomError(reply)
 	case g.isDetached() && m.needsRestartLocked(g): // the wait has used up too much of the time limit
@@ -202,8 +202,8 @@ func (m *Manager) giveBackLocked(g *Grant) {
 	} else {
 		m.endUnknownLocked(g.seq, false)
 	}
-	m.terms.WitnessFails = true
-	m.askForTermsLocked()
+	m.policy.WitnessFails = true
+	m.askForPolicyLocked()
 	m.retryLocked(g)
 }
 
@@ -222,7 +222,7 @@ func (m *Manager) recordExtension(ctx context.Context, h wire.Handle, d time.Dur
 	if reply.IsRefused { // the cluster has stopped using its witness, so the next extension fails
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.terms.Retention = wire.Refused
+		m.policy.Retention = wire.Refused
 	}
 	return noRoomError(reply)
 }

@@ -30,7 +30,7 @@ func (g *Grant) Extend(ctx context.Context, ttl time.Duration) error {
 	if committed == nil {
 		return err
 	}
-	if err := g.awaitUpdate(ctx, "extend", committed); err != nil || !g.outlasts || wire.IsGocronLock(g.extras.keys) {
+	if err := g.awaitUpdate(ctx, "extend", committed); err != nil || !g.isPersistent || wire.IsGocronLock(g.extras.keys) {
 		return err
 	}
 	return g.recordExtension(ctx, ttl+g.extras.cooldown)
@@ -38,7 +38,7 @@ func (g *Grant) Extend(ctx context.Context, ttl time.Duration) error {
 
 // admitExtension is Manager.admit for an extension of the holder's own grant.
 func (g *Grant) admitExtension(ctx context.Context, ttl time.Duration) error {
-	if !g.outlasts || !g.wasDetached() || !g.mayBeRefused(ttl+g.extras.cooldown, g.m.lease.ttl()) {
+	if !g.isPersistent || !g.wasDetached() || !g.mayBeRefused(ttl+g.extras.cooldown, g.m.lease.ttl()) {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -170,6 +170,6 @@ func (m *Manager) updateAckedLocked(g *Grant, o *wire.Outcome) {
 	case g.extras.detached != nil && o.Fence == g.extras.detached.revision:
 		m.timeLimitAckedLocked(g)
 	}
-	m.lasting.update(g)
+	m.persistent.update(g)
 	g.notifyLocked()
 }

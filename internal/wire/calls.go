@@ -71,8 +71,8 @@ const (
 	// CallFollowGrant looks up a revoked grant, as CallQuery does, and also has the leader send
 	// MsgGrantEnded when that grant is released.
 	CallFollowGrant uint8 = 63
-	CallRestate     uint8 = 65 // sends a RestateCall and returns a RestateReply
-	CallTerms       uint8 = 66 // sends a TermsCall and returns the cluster's Terms
+	CallLockReport  uint8 = 65 // sends a LockReport and returns a LockReportReply
+	CallPolicy      uint8 = 66 // sends a PolicyCall and returns the cluster's DetachedPolicy
 	CallRecord      uint8 = 67 // sends a RecordCall and returns a RecordReply
 	// CallGiveUpLocks ends the leader's wait for detached locks that it doesn't know, on an operator's
 	// word. It fails if there is no such wait.

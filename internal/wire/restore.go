@@ -145,8 +145,8 @@ func (l Restored) isValid() bool {
 	return hasMode && isIdentified && hasTimes
 }
 
-// RestateCall is the request of CallRestate: one part of a survivor's report.
-type RestateCall struct {
+// LockReport is the request of CallLockReport: one part of a survivor's report.
+type LockReport struct {
 	Locks []Restored
 	// Report is a random number that all parts of a report share, and HasMore is false in the last.
 	Report  uint64
@@ -156,11 +156,11 @@ type RestateCall struct {
 	IsFinal bool
 }
 
-// MaxRestated is the most locks in a RestateCall.
-const MaxRestated = 64 * MaxRestored
+// MaxReportedLocks is the most locks in a LockReport.
+const MaxReportedLocks = 64 * MaxRestored
 
-// Encode returns the body of a CallRestate.
-func (c RestateCall) Encode() []byte {
+// Encode returns the body of a CallLockReport.
+func (c LockReport) Encode() []byte {
 	w := NewWriter()
 	EncodeRestored(w, c.Locks)
 	w.Uint(c.Report)
@@ -169,32 +169,32 @@ func (c RestateCall) Encode() []byte {
 	return w.Bytes()
 }
 
-// DecodeRestateCall is the inverse of Encode.
-func DecodeRestateCall(body []byte) (RestateCall, error) {
+// DecodeLockReport is the inverse of Encode.
+func DecodeLockReport(body []byte) (LockReport, error) {
 	r := NewReader(body)
-	c := RestateCall{Locks: DecodeRestored(r, MaxRestated, MaxValue), Report: r.Uint(), HasMore: r.Bool(), IsFinal: r.Bool()}
+	c := LockReport{Locks: DecodeRestored(r, MaxReportedLocks, MaxValue), Report: r.Uint(), HasMore: r.Bool(), IsFinal: r.Bool()}
 	return c, r.End()
 }
 
-// RestateReply is the reply to CallRestate.
-type RestateReply struct {
+// LockReportReply is the reply to CallLockReport.
+type LockReportReply struct {
 	IsInTime bool // the cluster is still restoring locks
-	// IsListed means that the witness has the earlier cluster's long locks and its jobs, so survivors
-	// have nothing to add but short locks.
-	IsListed bool
+	// IsComplete means that the witness has the earlier cluster's long locks and its jobs, so
+	// survivors have nothing to add but short locks.
+	IsComplete bool
 }
 
 // Encode returns the body of the reply.
-func (a RestateReply) Encode() []byte {
+func (a LockReportReply) Encode() []byte {
 	w := NewWriter()
 	w.Bool(a.IsInTime)
-	w.Bool(a.IsListed)
+	w.Bool(a.IsComplete)
 	return w.Bytes()
 }
 
-// DecodeRestateReply is the inverse of Encode.
-func DecodeRestateReply(body []byte) (RestateReply, error) {
+// DecodeLockReportReply is the inverse of Encode.
+func DecodeLockReportReply(body []byte) (LockReportReply, error) {
 	r := NewReader(body)
-	a := RestateReply{IsInTime: r.Bool(), IsListed: r.Bool()}
+	a := LockReportReply{IsInTime: r.Bool(), IsComplete: r.Bool()}
 	return a, r.End()
 }

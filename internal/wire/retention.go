@@ -23,57 +23,57 @@ const (
 	Refused Retention = 2
 )
 
-// TermsCall is the request of CallTerms.
-type TermsCall struct {
-	// Wanted is the duration of a lock that the caller is about to refuse unless the terms have
+// PolicyCall is the request of CallPolicy.
+type PolicyCall struct {
+	// Wanted is the duration of a lock that the caller is about to refuse unless the policy has
 	// changed, or 0. The leader reports that on the dashboard.
 	Wanted time.Duration
 }
 
-// Encode returns the body of a CallTerms.
-func (c TermsCall) Encode() []byte {
+// Encode returns the body of a CallPolicy.
+func (c PolicyCall) Encode() []byte {
 	w := NewWriter()
 	w.Int(min(c.Wanted.Milliseconds(), MaxTime))
 	return w.Bytes()
 }
 
-// DecodeTermsCall is the inverse of Encode.
-func DecodeTermsCall(body []byte) (TermsCall, error) {
+// DecodePolicyCall is the inverse of Encode.
+func DecodePolicyCall(body []byte) (PolicyCall, error) {
 	r := NewReader(body)
-	c := TermsCall{Wanted: decodeDuration(r)}
+	c := PolicyCall{Wanted: decodeDuration(r)}
 	return c, r.End()
 }
 
-// Terms are a cluster's conditions for detached locks and cooldowns.
-type Terms struct {
+// DetachedPolicy has a cluster's conditions for detached locks and cooldowns.
+type DetachedPolicy struct {
 	Retention Retention
 	// WitnessFails means that a lock would have to wait for the witness to recover.
 	WitnessFails bool
 }
 
-// retiredTerms is the number of zeros with which the encoded Terms begin. Fields are append-only,
-// so their place stays.
-const retiredTerms = 3
+// retiredFields is the number of zeros with which an encoded DetachedPolicy begins. Fields are
+// append-only, so their place stays.
+const retiredFields = 3
 
-// Encode returns the reply to a CallTerms.
-func (t Terms) Encode() []byte {
+// Encode returns the reply to a CallPolicy.
+func (p DetachedPolicy) Encode() []byte {
 	w := NewWriter()
-	for range retiredTerms {
+	for range retiredFields {
 		w.Int(0)
 	}
-	w.Uint(uint64(t.Retention))
-	w.Bool(t.WitnessFails)
+	w.Uint(uint64(p.Retention))
+	w.Bool(p.WitnessFails)
 	return w.Bytes()
 }
 
-// DecodeTerms is the inverse of Encode.
-func DecodeTerms(body []byte) (Terms, error) {
+// DecodeDetachedPolicy is the inverse of Encode.
+func DecodeDetachedPolicy(body []byte) (DetachedPolicy, error) {
 	r := NewReader(body)
-	for range retiredTerms {
+	for range retiredFields {
 		r.Int()
 	}
-	t := Terms{Retention: Retention(small(r)), WitnessFails: r.Bool()}
-	return t, r.End()
+	p := DetachedPolicy{Retention: Retention(small(r)), WitnessFails: r.Bool()}
+	return p, r.End()
 }
 
 // LockChange is what has happened to the lock in a RecordCall.

@@ -23,13 +23,13 @@ func TestMessagesAboutDetachedLocksRoundTrip(t *testing.T) {
 		want   interface{ Encode() []byte }
 		decode func([]byte) (any, error)
 	}{
-		{TermsCall{Wanted: time.Hour}, decoderOf(DecodeTermsCall)},
-		{Terms{Retention: Refused, WitnessFails: true}, decoderOf(DecodeTerms)},
+		{PolicyCall{Wanted: time.Hour}, decoderOf(DecodePolicyCall)},
+		{DetachedPolicy{Retention: Refused, WitnessFails: true}, decoderOf(DecodeDetachedPolicy)},
 		{RecordCall{Change: LockExtended, Origin: Origin{1, 2}, Fence: 3, Lasts: time.Hour}, decoderOf(DecodeRecordCall)},
 		{RecordReply{Covered: ShortLimit, IsRefused: true, NoRoom: "why"}, decoderOf(DecodeRecordReply)},
-		{RestateCall{Locks: []Restored{describedLock(), describedLock()}, Report: 1, HasMore: true}, decoderOf(DecodeRestateCall)},
-		{RestateCall{IsFinal: true}, decoderOf(DecodeRestateCall)},
-		{RestateReply{IsListed: true}, decoderOf(DecodeRestateReply)},
+		{LockReport{Locks: []Restored{describedLock(), describedLock()}, Report: 1, HasMore: true}, decoderOf(DecodeLockReport)},
+		{LockReport{IsFinal: true}, decoderOf(DecodeLockReport)},
+		{LockReportReply{IsComplete: true}, decoderOf(DecodeLockReportReply)},
 		{ExtendReply{Code: CodeInvalid, Cooldown: 5}, decoderOf(DecodeExtendReply)},
 	} {
 		if got, err := c.decode(c.want.Encode()); err != nil || !reflect.DeepEqual(got, c.want) {
@@ -40,7 +40,7 @@ func TestMessagesAboutDetachedLocksRoundTrip(t *testing.T) {
 
 func TestMessagesAboutDetachedLocksStayInRange(t *testing.T) {
 	const longest = MaxTime * time.Millisecond
-	if got, err := DecodeTermsCall(TermsCall{Wanted: 2 * longest}.Encode()); err != nil || got.Wanted != longest {
+	if got, err := DecodePolicyCall(PolicyCall{Wanted: 2 * longest}.Encode()); err != nil || got.Wanted != longest {
 		t.Errorf("got %+v, %v, want %v", got, err, longest)
 	}
 	for sent, want := range map[time.Duration]time.Duration{ShortLimit + 1: ShortLimit + time.Millisecond, 2 * longest: longest} {
@@ -55,24 +55,24 @@ func TestMessagesAboutDetachedLocksStayInRange(t *testing.T) {
 }
 
 func TestInvalidMessagesAboutDetachedLocksAreRejected(t *testing.T) {
-	restating := func(count int, change func(*Restored)) []byte {
+	reporting := func(count int, change func(*Restored)) []byte {
 		l := describedLock()
 		change(&l)
-		return RestateCall{Locks: slices.Repeat([]Restored{l}, count)}.Encode()
+		return LockReport{Locks: slices.Repeat([]Restored{l}, count)}.Encode()
 	}
-	restate, record := decoderOf(DecodeRestateCall), decoderOf(DecodeRecordCall)
+	report, record := decoderOf(DecodeLockReport), decoderOf(DecodeRecordCall)
 	for name, c := range map[string]struct {
 		body   []byte
 		decode func([]byte) (any, error)
 	}{
-		"too many locks":      {restating(MaxRestated+1, func(*Restored) {}), restate},
-		"a long name":         {restating(1, func(l *Restored) { l.Holder = strings.Repeat("n", MaxName+1) }), restate},
-		"an expired lock":     {restating(1, func(l *Restored) { l.Left = 0 }), restate},
-		"no token":            {restating(1, func(l *Restored) { l.Fence = 0 }), restate},
+		"too many locks":      {reporting(MaxReportedLocks+1, func(*Restored) {}), report},
+		"a long name":         {reporting(1, func(l *Restored) { l.Holder = strings.Repeat("n", MaxName+1) }), report},
+		"an expired lock":     {reporting(1, func(l *Restored) { l.Left = 0 }), report},
+		"no token":            {reporting(1, func(l *Restored) { l.Fence = 0 }), report},
 		"no change":           {RecordCall{}.Encode(), record},
 		"an unknown change":   {RecordCall{Change: JobChanged + 1}.Encode(), record},
 		"a negative duration": {RecordCall{Change: LockAcquired, Lasts: -time.Second}.Encode(), record},
-		"a negative wish":     {TermsCall{Wanted: -time.Second}.Encode(), decoderOf(DecodeTermsCall)},
+		"a negative wish":     {PolicyCall{Wanted: -time.Second}.Encode(), decoderOf(DecodePolicyCall)},
 	} {
 		if _, err := c.decode(c.body); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: got %v, want ErrMalformed", name, err)

@@ -10,7 +10,7 @@
    large enough, which is good for a limited time. It learns of a long lock once the page covers it.
 
    With DELETED, a takeover may find no record. With NO_WITNESS, there never is one, and SURVIVES
-   then lifts the limit on durations. With DELETED or SURVIVES, a survivor restates the lock.
+   then lifts the limit on durations. With DELETED or SURVIVES, a survivor reports the lock.
 
    Search bounds: one key; two short durations, or one long one; any number of terms and takeovers.
 

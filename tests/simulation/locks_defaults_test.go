@@ -13,7 +13,7 @@ func asyncByDefault(m *world.Member) {
 }
 
 // A process exits right after Unlock. A default AsyncUnlock must not leave the key locked for long.
-func TestVirtualExitAfterUnlockFreesALastingLock(t *testing.T) {
+func TestVirtualExitAfterUnlockFreesAPersistentLock(t *testing.T) {
 	t.Parallel()
 	for name, option := range map[string]distlock.LockOption{
 		"Cooldown": distlock.Cooldown(time.Hour),

@@ -19,7 +19,7 @@ import (
 // These tests continue longlocks_restore_test.go with extensions, and with several clusters in a
 // row.
 
-func (o outlasting) newClient() *world.Member {
+func (o persistent) newClient() *world.Member {
 	m := o.newProcess()
 	m.Config.NoVote = true
 	m.Start()
@@ -28,7 +28,7 @@ func (o outlasting) newClient() *world.Member {
 }
 
 func TestVirtualARefusedTryLockWithACooldownIsHarmless(t *testing.T) {
-	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 1, distlocktest.NewWitness(), func(o persistent) {
 		m := o.all[0]
 		held := o.lock(m, "k")
 		o.wantBusy(m, "k", distlock.Cooldown(time.Second))
@@ -38,7 +38,7 @@ func TestVirtualARefusedTryLockWithACooldownIsHarmless(t *testing.T) {
 }
 
 func TestVirtualAnExtensionInTheGracePeriodIsRecorded(t *testing.T) {
-	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 1, distlocktest.NewWitness(), func(o persistent) {
 		m := o.all[0]
 		h := o.lock(m, "k", distlock.Detached(longExpiry)).Handle()
 		o.crashAndRestart(m)
@@ -50,7 +50,7 @@ func TestVirtualAnExtensionInTheGracePeriodIsRecorded(t *testing.T) {
 }
 
 func TestVirtualAnExtensionIsNotConfirmedByTheNextCluster(t *testing.T) {
-	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 1, distlocktest.NewWitness(), func(o persistent) {
 		m, client := o.all[0], o.newClient()
 		h := o.lock(m, "k", distlock.Detached(longExpiry)).Handle()
 		result := make(chan error)
@@ -66,7 +66,7 @@ func TestVirtualAnExtensionIsNotConfirmedByTheNextCluster(t *testing.T) {
 }
 
 func TestVirtualExtendReportsALockThatIsLostWhileItWaits(t *testing.T) {
-	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 1, distlocktest.NewWitness(), func(o persistent) {
 		l := o.lock(o.all[0], "k", distlock.Detached(20*time.Second))
 		o.cutWitness(true)
 		time.AfterFunc(3*time.Minute, func() { o.cutWitness(false) })
@@ -79,7 +79,7 @@ func TestVirtualExtendReportsALockThatIsLostWhileItWaits(t *testing.T) {
 }
 
 func TestVirtualOneExtensionDoesNotRestartAtATakeover(t *testing.T) {
-	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 1, distlocktest.NewWitness(), func(o persistent) {
 		m := o.all[0]
 		end := time.Now().Add(time.Hour)
 		o.Succeeds(o.lock(m, "k", distlock.Detached(20*time.Second)).Extend(o.Until(time.Second), time.Hour))
@@ -93,7 +93,7 @@ func TestVirtualOneExtensionDoesNotRestartAtATakeover(t *testing.T) {
 }
 
 func TestVirtualAShortenedExpiryStaysShort(t *testing.T) {
-	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 1, distlocktest.NewWitness(), func(o persistent) {
 		m := o.all[0]
 		l := o.lock(m, "k", distlock.Detached(longExpiry))
 		o.Succeeds(l.Extend(o.Until(time.Second), 24*time.Hour))
@@ -110,7 +110,7 @@ func TestVirtualAShortenedExpiryStaysShort(t *testing.T) {
 	})
 }
 
-func (o outlasting) lateBy(m *world.Member, key string, end time.Time) time.Duration {
+func (o persistent) lateBy(m *world.Member, key string, end time.Time) time.Duration {
 	holders, err := m.Cluster().Holders(o.Until(time.Minute), key)
 	if len(holders) != 1 || err != nil {
 		o.Fatalf("Holders(%q) = %v, %v, want one holder", key, holders, err)
@@ -119,7 +119,7 @@ func (o outlasting) lateBy(m *world.Member, key string, end time.Time) time.Dura
 }
 
 func TestVirtualALockExpiresAcrossShortLivedClusters(t *testing.T) {
-	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 1, distlocktest.NewWitness(), func(o persistent) {
 		m := o.all[0]
 		began := time.Now()
 		o.lock(m, "k", distlock.Detached(shortExpiry))
@@ -140,7 +140,7 @@ func TestVirtualShortLocksNeedNoWitnessAfterALeaderChange(t *testing.T) {
 		t.Run(fmt.Sprint("disk=", onDisk), func(t *testing.T) {
 			world.Run(t, 1, func(w *world.World) {
 				w.Net.SetDelays(time.Millisecond, 0)
-				o := outlasting{World: w, store: distlocktest.NewWitness()}
+				o := persistent{World: w, store: distlocktest.NewWitness()}
 				for range 3 {
 					m := o.newProcess()
 					m.Config.WitnessTimeout = 3 * time.Minute
@@ -169,7 +169,7 @@ func TestVirtualShortLocksNeedNoWitnessAfterALeaderChange(t *testing.T) {
 }
 
 func TestVirtualAnExtensionWithALongCooldownIsRecorded(t *testing.T) {
-	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 1, distlocktest.NewWitness(), func(o persistent) {
 		m := o.all[0]
 		l := o.lock(m, "k", distlock.Detached(5*time.Second), distlock.Cooldown(longExpiry))
 		// After this lock, a short extension needs no call.
@@ -183,7 +183,7 @@ func TestVirtualAnExtensionWithALongCooldownIsRecorded(t *testing.T) {
 
 // The holder learns of each renewal in time, although no other lock is granted for 30 s.
 func TestVirtualAShortLockIsRenewedThroughATakeover(t *testing.T) {
-	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 1, distlocktest.NewWitness(), func(o persistent) {
 		m, holder := o.all[0], o.newClient()
 		h := o.lock(holder, "k", distlock.Detached(shortExpiry)).Handle()
 		o.crashAndRestart(m)
@@ -197,7 +197,7 @@ func TestVirtualAShortLockIsRenewedThroughATakeover(t *testing.T) {
 
 // After the first restart, the locks are stand-ins, which belong to no session.
 func TestVirtualAClientKeepsItsLocksThroughGracefulRestarts(t *testing.T) {
-	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 1, distlocktest.NewWitness(), func(o persistent) {
 		voter, holder := o.all[0], o.newClient()
 		o.fill(holder)
 		for range 2 {
@@ -212,7 +212,7 @@ func TestVirtualAClientKeepsItsLocksThroughGracefulRestarts(t *testing.T) {
 }
 
 func TestVirtualManyDetachedLocksAllowACleanShutdown(t *testing.T) {
-	withOutlasting(t, 3, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 3, distlocktest.NewWitness(), func(o persistent) {
 		o.fill(o.all[1])
 		var leaves sync.WaitGroup
 		for _, m := range o.all {
@@ -226,7 +226,7 @@ func TestVirtualManyDetachedLocksAllowACleanShutdown(t *testing.T) {
 }
 
 func TestVirtualAShortLockCoversShorterOnesDuringAWitnessOutage(t *testing.T) {
-	withOutlasting(t, 3, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 3, distlocktest.NewWitness(), func(o persistent) {
 		m := o.all[1]
 		o.Unlock(o.lock(m, "k", distlock.Detached(shortExpiry)))
 		o.cutWitness(true)
@@ -253,7 +253,7 @@ func TestVirtualAFullStopKeepsTheLocksWhileTheWitnessFalters(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			world.Run(t, 1, func(w *world.World) {
 				var call atomic.Int64 // a time.Duration
-				o := startOutlasting(w, 3, delayedWitness{world.NewTable(), func(ctx context.Context, _ bool) error {
+				o := startPersistent(w, 3, delayedWitness{world.NewTable(), func(ctx context.Context, _ bool) error {
 					world.SleepWithin(ctx, time.Duration(call.Load()))
 					return ctx.Err()
 				}})
@@ -275,7 +275,7 @@ func TestVirtualAFullStopKeepsTheLocksWhileTheWitnessFalters(t *testing.T) {
 
 func TestVirtualTheAnnouncedRecoveryIncludesTheShortLocks(t *testing.T) {
 	announcement := regexp.MustCompile(`(?:locks by about|the wait ends at) (\d\d:\d\d:\d\d)`)
-	withOutlasting(t, 3, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 3, distlocktest.NewWitness(), func(o persistent) {
 		m := o.all[0]
 		o.Unlock(o.lock(m, "k", distlock.Detached(shortExpiry)))
 		o.all[1].Crash()
@@ -299,7 +299,7 @@ func TestVirtualTheAnnouncedRecoveryIncludesTheShortLocks(t *testing.T) {
 }
 
 func TestVirtualErrBusyGivesTheTimeLeftAndTheHolder(t *testing.T) {
-	withOutlasting(t, 3, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 3, distlocktest.NewWitness(), func(o persistent) {
 		holder, rival := o.all[1], o.all[2]
 		o.lock(holder, "detached", distlock.Detached(time.Hour))
 		o.Succeeds(holder.Cluster().Release(o.Until(time.Second), o.lock(holder, "cooling", distlock.Cooldown(time.Hour)).Handle()))

@@ -12,7 +12,7 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// These tests continue longlocks_terms_test.go with jobs whose cooldown must be stored.
+// These tests continue longlocks_policy_test.go with jobs whose cooldown must be stored.
 
 // coolingJobs has a Run call of each kind, with a long cooldown. Each job calls run when it starts.
 var coolingJobs = map[string]func(ctx context.Context, c *distlock.Cluster, s distlock.Schedule, run func()) error{

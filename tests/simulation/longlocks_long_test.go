@@ -17,7 +17,7 @@ import (
 
 // The reports take longer than the grace period.
 func TestLongTheGracePeriodWaitsForASurvivorsReport(t *testing.T) {
-	withOutlasting(t, 3, nil, func(o outlasting) {
+	withPersistent(t, 3, nil, func(o persistent) {
 		locks := o.lockMany(o.all[2], 20_000, time.Hour)
 		for _, m := range o.all[:2] {
 			m.Config.SessionTTL = 2 * time.Second
@@ -29,7 +29,7 @@ func TestLongTheGracePeriodWaitsForASurvivorsReport(t *testing.T) {
 }
 
 func TestLongTheWitnessHoldsAHundredThousandLocks(t *testing.T) {
-	withOutlasting(t, 1, newPagedStore(), func(o outlasting) {
+	withPersistent(t, 1, newPagedStore(), func(o persistent) {
 		m := o.all[0]
 		m.Config.Name = "checkout-7d9c5b6f84-x2k9q" // each lock is stored with its holder's name
 		o.crashAndRestart(m)
@@ -44,7 +44,7 @@ func TestLongTheWitnessHoldsAHundredThousandLocks(t *testing.T) {
 func TestLongNoAcknowledgedExpiryIsLost(t *testing.T) {
 	world.Run(t, 4, func(w *world.World) {
 		store := newPagedStore()
-		o := startOutlasting(w, 3, store)
+		o := startPersistent(w, 3, store)
 		ledger := &expiries{World: w, rng: w.RandFor(0, 0), until: map[string]time.Time{}}
 		o.fill(o.all[0])
 		store.setFault(ledger.disturb)

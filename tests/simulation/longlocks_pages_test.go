@@ -99,21 +99,21 @@ func (s *pagedStore) Swap(ctx context.Context, name, version string, record []by
 	return next, swapped, errors.Join(fault, err)
 }
 
-func withPages(t *testing.T, n int, f func(o outlasting, store *pagedStore)) {
+func withPages(t *testing.T, n int, f func(o persistent, store *pagedStore)) {
 	t.Helper()
 	world.Run(t, 1, func(w *world.World) {
 		store := newPagedStore()
-		f(startOutlasting(w, n, store), store)
+		f(startPersistent(w, n, store), store)
 	})
 }
 
-func (o outlasting) restartGracefully(m *world.Member) {
+func (o persistent) restartGracefully(m *world.Member) {
 	o.Succeeds(m.Leave(o.Until(time.Minute)))
 	m.Start()
 }
 
 // changeLeader hands the leadership to another voter, and puts that one first in o.all.
-func (o outlasting) changeLeader() {
+func (o persistent) changeLeader() {
 	o.all[1].Campaign()
 	o.Within(world.AMoment, "the next leader", func() bool { return o.all[1].Node().Term() != nil })
 	o.all[0], o.all[1] = o.all[1], o.all[0]
@@ -121,14 +121,14 @@ func (o outlasting) changeLeader() {
 
 func TestVirtualEveryLongLockIsStoredAndNoFreeKeyWaits(t *testing.T) {
 	for name, c := range map[string]struct {
-		restart func(o outlasting, m *world.Member)
+		restart func(o persistent, m *world.Member)
 		limit   time.Duration
 	}{
-		"crash":    {func(o outlasting, m *world.Member) { o.crashAndRestart(m) }, fixture.DefaultSessionTTL + 2*time.Second},
-		"shutdown": {outlasting.restartGracefully, time.Second},
+		"crash":    {func(o persistent, m *world.Member) { o.crashAndRestart(m) }, fixture.DefaultSessionTTL + 2*time.Second},
+		"shutdown": {persistent.restartGracefully, time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withPages(t, 1, func(o outlasting, _ *pagedStore) {
+			withPages(t, 1, func(o persistent, _ *pagedStore) {
 				m := o.all[0]
 				locks := o.lockMany(m, severalPages, 24*time.Hour)
 				for _, l := range locks[:50] {
@@ -144,7 +144,7 @@ func TestVirtualEveryLongLockIsStoredAndNoFreeKeyWaits(t *testing.T) {
 }
 
 func TestVirtualALongLockWaitsForAboutTwoWrites(t *testing.T) {
-	withPages(t, 3, func(o outlasting, _ *pagedStore) {
+	withPages(t, 3, func(o persistent, _ *pagedStore) {
 		m := o.all[1]
 		o.lockMany(m, severalPages, 24*time.Hour)
 		const commits = 15 * time.Millisecond
@@ -169,7 +169,7 @@ func TestVirtualALongLockWaitsForAboutTwoWrites(t *testing.T) {
 }
 
 func TestVirtualRenewalsNeedNoWrite(t *testing.T) {
-	withPages(t, 3, func(o outlasting, store *pagedStore) {
+	withPages(t, 3, func(o persistent, store *pagedStore) {
 		locks := o.lockMany(o.all[2], 2*moreThanNamed, 5*time.Minute)
 		renewAll := func() (writes int64) {
 			before := store.writes.Load()
@@ -196,7 +196,7 @@ func TestVirtualRenewalsNeedNoWrite(t *testing.T) {
 func TestVirtualALockThatDoesNotFitIsRefused(t *testing.T) {
 	for _, pages := range []int{0, 1} {
 		t.Run(fmt.Sprint(pages, " pages"), func(t *testing.T) {
-			withPages(t, 1, func(o outlasting, store *pagedStore) {
+			withPages(t, 1, func(o persistent, store *pagedStore) {
 				store.allow(pages)
 				m := o.all[0]
 				var locks []*distlock.Lock
@@ -233,7 +233,7 @@ func TestVirtualALargeLockIsGrantedOrRefusedQuickly(t *testing.T) {
 	}
 	for pages, want := range map[int]error{1: distlock.ErrLimit, 2: nil} {
 		t.Run(fmt.Sprint(pages, " pages"), func(t *testing.T) {
-			withPages(t, 1, func(o outlasting, store *pagedStore) {
+			withPages(t, 1, func(o persistent, store *pagedStore) {
 				store.allow(pages)
 				m := o.all[0]
 				for i := range 20 {
@@ -248,7 +248,7 @@ func TestVirtualALargeLockIsGrantedOrRefusedQuickly(t *testing.T) {
 }
 
 func TestVirtualTheGracePeriodWaitsForThePages(t *testing.T) {
-	withPages(t, 1, func(o outlasting, store *pagedStore) {
+	withPages(t, 1, func(o persistent, store *pagedStore) {
 		m := o.all[0]
 		locks := o.lockMany(m, severalPages, time.Hour)
 		store.allow(2)
@@ -263,7 +263,7 @@ func TestVirtualTheGracePeriodWaitsForThePages(t *testing.T) {
 }
 
 func TestVirtualAMissingPageBlocksTheNextClusterUntilReform(t *testing.T) {
-	withPages(t, 1, func(o outlasting, store *pagedStore) {
+	withPages(t, 1, func(o persistent, store *pagedStore) {
 		m := o.all[0]
 		first := o.lock(m, "order/first", distlock.Detached(time.Hour))
 		_, err := m.Cluster().LockAll(o.Until(time.Second), tooLargeForTheRecord("paged"), distlock.Detached(time.Hour))
@@ -289,17 +289,17 @@ func TestVirtualAMissingPageBlocksTheNextClusterUntilReform(t *testing.T) {
 }
 
 func TestVirtualARunningClusterWritesLostPagesAgain(t *testing.T) {
-	for name, lose := range map[string]func(o outlasting, store *pagedStore){
-		"the table is dropped": func(_ outlasting, store *pagedStore) { store.Drop() },
-		"a new leader misses a page": func(o outlasting, store *pagedStore) {
+	for name, lose := range map[string]func(o persistent, store *pagedStore){
+		"the table is dropped": func(_ persistent, store *pagedStore) { store.Drop() },
+		"a new leader misses a page": func(o persistent, store *pagedStore) {
 			store.Delete("distlock.locks-2")
 			o.changeLeader()
 		},
-		"a quiet page is deleted": func(_ outlasting, store *pagedStore) {
+		"a quiet page is deleted": func(_ persistent, store *pagedStore) {
 			store.Delete("distlock.locks-2")
 			time.Sleep(5 * time.Minute)
 		},
-		"all pages are deleted": func(o outlasting, store *pagedStore) {
+		"all pages are deleted": func(o persistent, store *pagedStore) {
 			for page := range o.ReadRecord(store).Detached.Pages {
 				store.Delete(record.PageName(fixture.DefaultGroup, page+1))
 			}
@@ -307,7 +307,7 @@ func TestVirtualARunningClusterWritesLostPagesAgain(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withPages(t, 3, func(o outlasting, store *pagedStore) {
+			withPages(t, 3, func(o persistent, store *pagedStore) {
 				locks := o.lockMany(o.all[2], severalPages, time.Hour)
 				lose(o, store)
 				time.Sleep(world.AMoment)
@@ -319,7 +319,7 @@ func TestVirtualARunningClusterWritesLostPagesAgain(t *testing.T) {
 }
 
 func TestVirtualACleanShutdownWritesALostPageAgain(t *testing.T) {
-	withPages(t, 1, func(o outlasting, store *pagedStore) {
+	withPages(t, 1, func(o persistent, store *pagedStore) {
 		m := o.all[0]
 		locks := o.lockMany(m, severalPages, time.Hour)
 		time.Sleep(time.Second)
@@ -330,7 +330,7 @@ func TestVirtualACleanShutdownWritesALostPageAgain(t *testing.T) {
 }
 
 func TestVirtualVerifyingThePagesTakesSixReadsAMinute(t *testing.T) {
-	withPages(t, 1, func(o outlasting, store *pagedStore) {
+	withPages(t, 1, func(o persistent, store *pagedStore) {
 		o.lockMany(o.all[0], severalPages, time.Hour)
 		time.Sleep(time.Second)
 		loads, writes := store.loads.Load(), store.writes.Load()
@@ -342,7 +342,7 @@ func TestVirtualVerifyingThePagesTakesSixReadsAMinute(t *testing.T) {
 }
 
 func TestVirtualOnlySurvivorsKnowTheLocksOfADeletedRecord(t *testing.T) {
-	withPages(t, 3, func(o outlasting, store *pagedStore) {
+	withPages(t, 3, func(o persistent, store *pagedStore) {
 		locks := o.lockMany(o.all[0], severalPages, time.Hour)
 		store.Delete(fixture.DefaultGroup)
 		o.crashAndRestart(o.all[:2]...)
@@ -355,7 +355,7 @@ func TestVirtualOnlySurvivorsKnowTheLocksOfADeletedRecord(t *testing.T) {
 
 // The survivor was partitioned when its own lock was force-unlocked, and another was unlocked.
 func TestVirtualAnOldCopyRevivesNoLock(t *testing.T) {
-	withPages(t, 3, func(o outlasting, _ *pagedStore) {
+	withPages(t, 3, func(o persistent, _ *pagedStore) {
 		survivor := o.all[2]
 		locks := o.lockMany(o.all[0], 2, time.Hour)
 		o.lock(survivor, "order/own", distlock.Detached(time.Hour))
@@ -374,7 +374,7 @@ func TestVirtualAnOldCopyRevivesNoLock(t *testing.T) {
 }
 
 func TestVirtualEmptyPagesAreNotReadAgain(t *testing.T) {
-	withPages(t, 1, func(o outlasting, store *pagedStore) {
+	withPages(t, 1, func(o persistent, store *pagedStore) {
 		m := o.all[0]
 		o.lockMany(m, severalPages, longExpiry)
 		o.Succeeds(m.Leave(o.Until(time.Minute)))
@@ -391,7 +391,7 @@ func TestVirtualEmptyPagesAreNotReadAgain(t *testing.T) {
 }
 
 func TestVirtualANewLeaderStoresLocksBeforeItHasReadAllPages(t *testing.T) {
-	withPages(t, 3, func(o outlasting, store *pagedStore) {
+	withPages(t, 3, func(o persistent, store *pagedStore) {
 		m := o.all[2]
 		locks := o.lockMany(m, severalPages, time.Hour)
 		store.setFault(func(page int, isSwap bool) error {
@@ -414,7 +414,7 @@ func TestVirtualANewLeaderStoresLocksBeforeItHasReadAllPages(t *testing.T) {
 
 // The old leader's write to a page arrives after the new leader has read that page.
 func TestVirtualADeposedLeadersWriteLosesNoLock(t *testing.T) {
-	withPages(t, 3, func(o outlasting, store *pagedStore) {
+	withPages(t, 3, func(o persistent, store *pagedStore) {
 		m := o.all[2]
 		lockInAPage := func(key string) error {
 			keys := tooLargeForTheRecord(key)
@@ -459,7 +459,7 @@ func TestVirtualNoSingleClockFreesALock(t *testing.T) {
 				time.Sleep(2 * time.Hour) // virtual time begins at the epoch of gossip
 				store := newPagedStore()
 				store.hidesClock = c.hidesClock
-				o := outlasting{World: w, store: store}
+				o := persistent{World: w, store: store}
 				m, ahead := o.newProcess(), c.before
 				start := func(ahead time.Duration) {
 					m.Hooks.Wall = func() time.Time { return time.Now().Add(ahead) }
@@ -483,7 +483,7 @@ func TestVirtualNoSingleClockFreesALock(t *testing.T) {
 }
 
 func TestVirtualARestoredLockKeepsItsNature(t *testing.T) {
-	withPages(t, 2, func(o outlasting, _ *pagedStore) {
+	withPages(t, 2, func(o persistent, _ *pagedStore) {
 		m, holder := o.all[0], o.all[1]
 		old := o.lock(holder, "orders/shards", distlock.Detached(time.Hour))
 		was, err := m.Cluster().Holders(o.Until(time.Second), old.Key())
@@ -518,7 +518,7 @@ func TestVirtualARestoredLockKeepsItsNature(t *testing.T) {
 }
 
 func TestVirtualAnAdoptedLockKeepsItsCooldownThroughATakeover(t *testing.T) {
-	withPages(t, 1, func(o outlasting, _ *pagedStore) {
+	withPages(t, 1, func(o persistent, _ *pagedStore) {
 		m := o.all[0]
 		old := o.lock(m, "report", distlock.Detached(time.Minute), distlock.Cooldown(time.Hour))
 		adopted, err := m.Cluster().Adopt(o.Until(time.Second), old.Handle())
@@ -537,7 +537,7 @@ func TestVirtualAnAdoptedLockKeepsItsCooldownThroughATakeover(t *testing.T) {
 // The cluster adopts a longer SessionTTL once its last process with the shorter one has left.
 func TestVirtualAStoredCooldownGrowsWithTheSessionTTL(t *testing.T) {
 	const ttl = 25 * time.Second
-	withPages(t, 1, func(o outlasting, _ *pagedStore) {
+	withPages(t, 1, func(o persistent, _ *pagedStore) {
 		old, next := o.all[0], o.newProcess()
 		next.Config.SessionTTL = ttl
 		next.Start()
@@ -553,7 +553,7 @@ func TestVirtualAStoredCooldownGrowsWithTheSessionTTL(t *testing.T) {
 // A clean shutdown spares the next cluster its grace period, however long that would be.
 func TestVirtualALockWithinALongSessionTTLOutlastsACleanShutdown(t *testing.T) {
 	const expiry = 45 * time.Second
-	withPages(t, 1, func(o outlasting, store *pagedStore) {
+	withPages(t, 1, func(o persistent, store *pagedStore) {
 		m := o.all[0]
 		m.Config.SessionTTL = time.Minute
 		o.restartGracefully(m)
@@ -573,7 +573,7 @@ func TestVirtualALockWithinALongSessionTTLOutlastsACleanShutdown(t *testing.T) {
 
 // The first page only has locks that expire during the downtime, and a later one keeps it counted.
 func TestVirtualExpiredLocksStayExpiredAtTheNextRestart(t *testing.T) {
-	withPages(t, 1, func(o outlasting, _ *pagedStore) {
+	withPages(t, 1, func(o persistent, _ *pagedStore) {
 		m := o.all[0]
 		for i := range severalPages / 2 {
 			o.lock(m, fmt.Sprint("order/held/", i), distlock.Cooldown(time.Hour))
@@ -589,7 +589,7 @@ func TestVirtualExpiredLocksStayExpiredAtTheNextRestart(t *testing.T) {
 }
 
 func TestVirtualOnlyALockAsksForARefusedPageAgain(t *testing.T) {
-	withPages(t, 1, func(o outlasting, store *pagedStore) {
+	withPages(t, 1, func(o persistent, store *pagedStore) {
 		lock := func() error {
 			_, err := o.all[0].Cluster().LockAll(o.Until(time.Second), tooLargeForTheRecord("k"), distlock.Detached(time.Hour))
 			return err
@@ -608,7 +608,7 @@ func TestVirtualOnlyALockAsksForARefusedPageAgain(t *testing.T) {
 
 // A row-level rule lets the leader read the missing page, and only rejects its creation.
 func TestVirtualALockIsRefusedIfItsPageCannotBeCreated(t *testing.T) {
-	withPages(t, 1, func(o outlasting, store *pagedStore) {
+	withPages(t, 1, func(o persistent, store *pagedStore) {
 		store.setFault(func(_ int, isSwap bool) error {
 			if isSwap {
 				return errors.New("denied by a rule")

@@ -29,21 +29,21 @@ const (
 	moreThanNamed = wire.MaxRestored + 10
 )
 
-// outlasting is a service with the default timeouts, whose processes restart in place.
-type outlasting struct {
+// persistent is a service with the default timeouts, whose processes restart in place.
+type persistent struct {
 	*world.World
 	store distlock.Witness // nil if the service has no witness
 	all   []*world.Member  // the first leader comes first
 }
 
-func withOutlasting(t *testing.T, n int, store distlock.Witness, f func(o outlasting)) {
+func withPersistent(t *testing.T, n int, store distlock.Witness, f func(o persistent)) {
 	t.Helper()
-	world.Run(t, 1, func(w *world.World) { f(startOutlasting(w, n, store)) })
+	world.Run(t, 1, func(w *world.World) { f(startPersistent(w, n, store)) })
 }
 
-func startOutlasting(w *world.World, n int, store distlock.Witness) outlasting {
+func startPersistent(w *world.World, n int, store distlock.Witness) persistent {
 	w.Net.SetDelays(time.Millisecond, 0)
-	o := outlasting{World: w, store: store}
+	o := persistent{World: w, store: store}
 	if store == nil {
 		w.Add(n, world.DefaultSessionTTL, world.Restarts, world.AcceptsLongLocks)
 	}
@@ -60,7 +60,7 @@ func startOutlasting(w *world.World, n int, store distlock.Witness) outlasting {
 	return o
 }
 
-func (o outlasting) newProcess() *world.Member {
+func (o persistent) newProcess() *world.Member {
 	m := o.NewMember()
 	world.DefaultSessionTTL(m)
 	world.Restarts(m)
@@ -68,14 +68,14 @@ func (o outlasting) newProcess() *world.Member {
 	return m
 }
 
-func (o outlasting) lock(m *world.Member, key string, opts ...distlock.LockOption) *distlock.Lock {
+func (o persistent) lock(m *world.Member, key string, opts ...distlock.LockOption) *distlock.Lock {
 	o.T.Helper()
 	l, err := m.Cluster().Lock(o.Until(5*time.Minute), key, opts...)
 	o.Succeeds(err)
 	return l
 }
 
-func (o outlasting) awaitGrants(members ...*world.Member) {
+func (o persistent) awaitGrants(members ...*world.Member) {
 	o.T.Helper()
 	for _, m := range members {
 		o.Unlock(o.lock(m, "probe"))
@@ -83,10 +83,10 @@ func (o outlasting) awaitGrants(members ...*world.Member) {
 }
 
 // fill makes m hold more long locks than the record can name.
-func (o outlasting) fill(m *world.Member) { o.lockMany(m, moreThanNamed, time.Hour) }
+func (o persistent) fill(m *world.Member) { o.lockMany(m, moreThanNamed, time.Hour) }
 
 // lockMany acquires n detached locks, whose keys begin with "order/".
-func (o outlasting) lockMany(m *world.Member, n int, expiry time.Duration) []*distlock.Lock {
+func (o persistent) lockMany(m *world.Member, n int, expiry time.Duration) []*distlock.Lock {
 	const callers = 200
 	locks := make([]*distlock.Lock, n)
 	var calls sync.WaitGroup
@@ -102,7 +102,7 @@ func (o outlasting) lockMany(m *world.Member, n int, expiry time.Duration) []*di
 }
 
 // wantExactly checks that, of the keys of lockMany, just those of the given locks are held.
-func (o outlasting) wantExactly(m *world.Member, locks []*distlock.Lock) {
+func (o persistent) wantExactly(m *world.Member, locks []*distlock.Lock) {
 	o.T.Helper()
 	o.awaitGrants(m)
 	all, err := m.Cluster().Locks(o.Until(time.Minute), "order/")
@@ -122,7 +122,7 @@ func (o outlasting) wantExactly(m *world.Member, locks []*distlock.Lock) {
 }
 
 // wantFinding checks that m's dashboard has a finding with the given ID and level.
-func (o outlasting) wantFinding(m *world.Member, id string, level diagnose.Level) {
+func (o persistent) wantFinding(m *world.Member, id string, level diagnose.Level) {
 	o.T.Helper()
 	var page diagnose.Overview
 	o.Succeeds(json.Unmarshal(webtest.Send(m.Cluster().Handler(), "GET /overview").Body.Bytes(), &page))
@@ -131,7 +131,7 @@ func (o outlasting) wantFinding(m *world.Member, id string, level diagnose.Level
 	}
 }
 
-func (o outlasting) crashAndRestart(members ...*world.Member) {
+func (o persistent) crashAndRestart(members ...*world.Member) {
 	for _, m := range members {
 		m.Crash()
 	}
@@ -143,7 +143,7 @@ func (o outlasting) crashAndRestart(members ...*world.Member) {
 
 // wantLockedUntil checks that rival gets key after end, but not much later than a takeover and a
 // grace period explain.
-func (o outlasting) wantLockedUntil(end time.Time, rival *world.Member, key string, opts ...distlock.LockOption) {
+func (o persistent) wantLockedUntil(end time.Time, rival *world.Member, key string, opts ...distlock.LockOption) {
 	o.T.Helper()
 	o.Unlock(o.lock(rival, key, opts...))
 	if early := time.Until(end); early > 0 {
@@ -152,7 +152,7 @@ func (o outlasting) wantLockedUntil(end time.Time, rival *world.Member, key stri
 	o.WantBetween("the delay of the next grant after the expiry", time.Since(end), 0, world.AfterLoss+world.AMoment)
 }
 
-func (o outlasting) wantFree(m *world.Member, key string) {
+func (o persistent) wantFree(m *world.Member, key string) {
 	o.T.Helper()
 	l, err := m.Cluster().TryLock(o.Until(world.AfterLoss), key)
 	if errors.Is(err, distlock.ErrHeld) {
@@ -162,7 +162,7 @@ func (o outlasting) wantFree(m *world.Member, key string) {
 	o.Unlock(l)
 }
 
-func (o outlasting) wantBusy(m *world.Member, key string, opts ...distlock.LockOption) {
+func (o persistent) wantBusy(m *world.Member, key string, opts ...distlock.LockOption) {
 	o.T.Helper()
 	switch _, err := m.Cluster().TryLock(o.Until(world.AfterLoss), key, opts...); {
 	case err == nil:
@@ -172,7 +172,7 @@ func (o outlasting) wantBusy(m *world.Member, key string, opts ...distlock.LockO
 	}
 }
 
-func (o outlasting) cutWitness(isCut bool) {
+func (o persistent) cutWitness(isCut bool) {
 	for _, m := range o.all {
 		m.WitnessLine().Cut.Store(isCut)
 	}
@@ -184,28 +184,28 @@ func TestVirtualALockOutlastsItsCluster(t *testing.T) {
 		processes  int
 		hasWitness bool
 		// fail ends the cluster, whose last process is the holder. It returns the rival.
-		fail func(o outlasting) *world.Member
+		fail func(o persistent) *world.Member
 	}{
-		"its holder survives": {6, false, func(o outlasting) *world.Member {
+		"its holder survives": {6, false, func(o persistent) *world.Member {
 			o.crashAndRestart(o.all[:5]...)
 			return o.all[0]
 		}},
-		"a copy of the log survives": {3, false, func(o outlasting) *world.Member {
+		"a copy of the log survives": {3, false, func(o persistent) *world.Member {
 			o.crashAndRestart(o.all[0], o.all[2])
 			return o.all[0]
 		}},
-		"all processes crash": {2, true, func(o outlasting) *world.Member {
+		"all processes crash": {2, true, func(o persistent) *world.Member {
 			o.crashAndRestart(o.all...)
 			return o.all[0]
 		}},
-		"the only process is partitioned": {1, true, func(o outlasting) *world.Member {
+		"the only process is partitioned": {1, true, func(o persistent) *world.Member {
 			o.Net.Isolate(o.all[0].IP)
 			o.cutWitness(true)
 			rival := o.newProcess()
 			rival.Start()
 			return rival
 		}},
-		"the only process shuts down": {1, true, func(o outlasting) *world.Member {
+		"the only process shuts down": {1, true, func(o persistent) *world.Member {
 			_ = o.all[0].Leave(o.Until(time.Second)) // reports the lock with a cooldown
 			o.all[0].Start()
 			return o.all[0]
@@ -217,7 +217,7 @@ func TestVirtualALockOutlastsItsCluster(t *testing.T) {
 				if c.hasWitness {
 					store = distlocktest.NewWitness()
 				}
-				withOutlasting(t, c.processes, store, func(o outlasting) {
+				withPersistent(t, c.processes, store, func(o persistent) {
 					if clients := o.WithRole(distlock.Client); c.processes == 6 {
 						o.all = append(slices.DeleteFunc(o.all, func(m *world.Member) bool { return m == clients[0] }), clients[0])
 					}
@@ -234,7 +234,7 @@ func TestVirtualALockOutlastsItsCluster(t *testing.T) {
 }
 
 func TestVirtualAStandInAnswersToTheOldHandle(t *testing.T) {
-	withOutlasting(t, 2, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 2, distlocktest.NewWitness(), func(o persistent) {
 		old := o.lock(o.all[1], "k", distlock.Detached(longExpiry))
 		h := old.Handle()
 		o.crashAndRestart(o.all...)
@@ -255,7 +255,7 @@ func TestVirtualAStandInAnswersToTheOldHandle(t *testing.T) {
 // The record and the other survivors still report the lock, in any order.
 func TestVirtualAnUnlockDuringTheOutageIsFinal(t *testing.T) {
 	for _, after := range []time.Duration{0, time.Second, 1100 * time.Millisecond, 3 * time.Second} {
-		test := func(o outlasting) {
+		test := func(o persistent) {
 			voters, standbys := o.WithRole(distlock.Voter), o.WithRole(distlock.Standby)
 			l := o.lock(standbys[0], "k", distlock.Detached(time.Hour))
 			time.Sleep(time.Second) // so that both standbys have the lock in their logs
@@ -278,21 +278,21 @@ func TestVirtualAnUnlockDuringTheOutageIsFinal(t *testing.T) {
 			unlock.Wait()
 			o.wantFree(voters[0], "k")
 		}
-		t.Run("a witness/"+after.String(), func(t *testing.T) { withOutlasting(t, 5, distlocktest.NewWitness(), test) })
-		t.Run("no witness/"+after.String(), func(t *testing.T) { withOutlasting(t, 5, nil, test) })
+		t.Run("a witness/"+after.String(), func(t *testing.T) { withPersistent(t, 5, distlocktest.NewWitness(), test) })
+		t.Run("no witness/"+after.String(), func(t *testing.T) { withPersistent(t, 5, nil, test) })
 	}
 }
 
 func TestVirtualAFreedLockLeavesTheRecord(t *testing.T) {
-	for name, free := range map[string]func(o outlasting, l *distlock.Lock){
-		"Unlock": func(o outlasting, l *distlock.Lock) { o.Unlock(l) },
-		"ForceUnlock": func(o outlasting, _ *distlock.Lock) {
+	for name, free := range map[string]func(o persistent, l *distlock.Lock){
+		"Unlock": func(o persistent, l *distlock.Lock) { o.Unlock(l) },
+		"ForceUnlock": func(o persistent, _ *distlock.Lock) {
 			o.Succeeds(o.all[0].Cluster().ForceUnlock(o.Until(time.Second), "k"))
 			time.Sleep(2 * record.MinRequestedInterval)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+			withPersistent(t, 1, distlocktest.NewWitness(), func(o persistent) {
 				free(o, o.lock(o.all[0], "k", distlock.Detached(time.Hour)))
 				o.crashAndRestart(o.all...)
 				o.wantFree(o.all[0], "k")
@@ -303,48 +303,48 @@ func TestVirtualAFreedLockLeavesTheRecord(t *testing.T) {
 
 // Each case crashes right after its last call. The rival asks for an ordinary lock.
 func TestVirtualTheWitnessCoversEveryExpiry(t *testing.T) {
-	extend := func(o outlasting, l *distlock.Lock, d time.Duration) (end time.Time) {
+	extend := func(o persistent, l *distlock.Lock, d time.Duration) (end time.Time) {
 		end = time.Now().Add(d)
 		o.Succeeds(l.Extend(o.Until(time.Second), d))
 		return end
 	}
-	for name, last := range map[string]func(o outlasting, m *world.Member) (end time.Time){
-		"a short lock": func(o outlasting, m *world.Member) time.Time {
+	for name, last := range map[string]func(o persistent, m *world.Member) (end time.Time){
+		"a short lock": func(o persistent, m *world.Member) time.Time {
 			end := time.Now().Add(shortExpiry)
 			o.lock(m, "k", distlock.Detached(shortExpiry))
 			return end
 		},
-		"a short extension": func(o outlasting, m *world.Member) time.Time {
+		"a short extension": func(o persistent, m *world.Member) time.Time {
 			return extend(o, o.lock(m, "k", distlock.Detached(time.Second)), shortExpiry)
 		},
-		"a short cooldown that was held for long": func(o outlasting, m *world.Member) time.Time {
+		"a short cooldown that was held for long": func(o persistent, m *world.Member) time.Time {
 			const cooldown = shortExpiry - fixture.DefaultSessionTTL
 			o.lock(m, "k", distlock.Cooldown(cooldown))
 			time.Sleep(5 * time.Minute)
 			return time.Now().Add(fixture.DefaultSessionTTL + cooldown)
 		},
-		"a first long extension": func(o outlasting, m *world.Member) time.Time {
+		"a first long extension": func(o persistent, m *world.Member) time.Time {
 			return extend(o, o.lock(m, "k", distlock.Detached(shortExpiry)), longExpiry)
 		},
-		"a longer extension": func(o outlasting, m *world.Member) time.Time {
+		"a longer extension": func(o persistent, m *world.Member) time.Time {
 			l := o.lock(m, "k", distlock.Detached(longExpiry))
 			extend(o, l, longExpiry)
 			return extend(o, l, 2*longExpiry)
 		},
-		"a renewal without a write": func(o outlasting, m *world.Member) time.Time {
+		"a renewal without a write": func(o persistent, m *world.Member) time.Time {
 			o.fill(m)
 			l := o.lock(m, "k", distlock.Detached(longExpiry))
 			extend(o, l, longExpiry)
 			time.Sleep(longExpiry / 3)
 			return extend(o, l, longExpiry)
 		},
-		"a key that looks like a job's": func(o outlasting, m *world.Member) time.Time {
+		"a key that looks like a job's": func(o persistent, m *world.Member) time.Time {
 			end := time.Now().Add(longExpiry)
 			_, err := m.Cluster().LockAll(o.Until(time.Second), []string{"a@gocron", "k"}, distlock.Detached(longExpiry))
 			o.Succeeds(err)
 			return end
 		},
-		"the first lock in a page": func(o outlasting, m *world.Member) time.Time {
+		"the first lock in a page": func(o persistent, m *world.Member) time.Time {
 			for i := range moreThanNamed {
 				o.Unlock(o.lock(m, fmt.Sprint("order/", i), distlock.Detached(longExpiry)))
 			}
@@ -357,7 +357,7 @@ func TestVirtualTheWitnessCoversEveryExpiry(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withOutlasting(t, 1, newPagedStore(), func(o outlasting) {
+			withPersistent(t, 1, newPagedStore(), func(o persistent) {
 				end := last(o, o.all[0])
 				o.crashAndRestart(o.all...)
 				o.wantLockedUntil(end, o.all[0], "k")
@@ -376,7 +376,7 @@ func tooLargeForTheRecord(key string) []string {
 }
 
 func TestVirtualShortLocksOnlyProlongTheGracePeriodWhileTheyAreInUse(t *testing.T) {
-	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 1, distlocktest.NewWitness(), func(o persistent) {
 		m := o.all[0]
 		takeover := func() time.Duration {
 			began := time.Now()
@@ -395,7 +395,7 @@ func TestVirtualShortLocksOnlyProlongTheGracePeriodWhileTheyAreInUse(t *testing.
 }
 
 func TestVirtualNothingWaitsAfterACleanShutdown(t *testing.T) {
-	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 1, distlocktest.NewWitness(), func(o persistent) {
 		m := o.all[0]
 		o.lock(m, "expires", distlock.Detached(longExpiry))
 		time.Sleep(longExpiry - 5*time.Second)
@@ -412,7 +412,7 @@ func TestVirtualNothingWaitsAfterACleanShutdown(t *testing.T) {
 }
 
 func TestVirtualOnlyNewLongLocksWaitOutAWitnessOutage(t *testing.T) {
-	withOutlasting(t, 3, distlocktest.NewWitness(), func(o outlasting) {
+	withPersistent(t, 3, distlocktest.NewWitness(), func(o persistent) {
 		m := o.all[1]
 		renewed := o.lock(m, "renewed", distlock.Detached(longExpiry))
 		o.Succeeds(renewed.Extend(o.Until(time.Second), longExpiry))
@@ -435,7 +435,7 @@ func TestVirtualOnlyNewLongLocksWaitOutAWitnessOutage(t *testing.T) {
 }
 
 func TestVirtualASurvivorKeepsJobsPaused(t *testing.T) {
-	withOutlasting(t, 3, nil, func(o outlasting) {
+	withPersistent(t, 3, nil, func(o persistent) {
 		runs := make(chan struct{}, 10)
 		register := func(m *world.Member) {
 			c := m.Cluster()
@@ -466,7 +466,7 @@ func TestVirtualASurvivorKeepsJobsPaused(t *testing.T) {
 func TestVirtualAnExtendWaitsThroughATakeover(t *testing.T) {
 	for crashed := range 2 {
 		t.Run(fmt.Sprint(crashed), func(t *testing.T) {
-			withOutlasting(t, 2, distlocktest.NewWitness(), func(o outlasting) {
+			withPersistent(t, 2, distlocktest.NewWitness(), func(o persistent) {
 				holder := o.all[1-crashed]
 				h := o.lock(holder, "k", distlock.Detached(time.Hour)).Handle()
 				o.all[crashed].Crash()

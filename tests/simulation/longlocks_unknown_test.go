@@ -19,7 +19,7 @@ import (
 const storedBound = 10 * time.Minute
 
 // storeBound makes the record of a stopped cluster say that it has locks which it couldn't store.
-func storeBound(o outlasting, store *pagedStore) {
+func storeBound(o persistent, store *pagedStore) {
 	ctx := o.T.Context()
 	data, version, err := store.Load(ctx, fixture.DefaultGroup)
 	o.Succeeds(err)
@@ -29,12 +29,12 @@ func storeBound(o outlasting, store *pagedStore) {
 }
 
 func TestVirtualUnknownLocksAreWaitedOutUntilReform(t *testing.T) {
-	for name, endWait := range map[string]func(o outlasting){
-		"Reform": func(o outlasting) { o.Succeeds(o.all[0].Cluster().Reform(o.Until(world.AMoment))) },
-		"time":   func(outlasting) { time.Sleep(storedBound) },
+	for name, endWait := range map[string]func(o persistent){
+		"Reform": func(o persistent) { o.Succeeds(o.all[0].Cluster().Reform(o.Until(world.AMoment))) },
+		"time":   func(persistent) { time.Sleep(storedBound) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			withPages(t, 1, func(o outlasting, store *pagedStore) {
+			withPages(t, 1, func(o persistent, store *pagedStore) {
 				m := o.all[0]
 				m.Crash()
 				storeBound(o, store)
@@ -60,12 +60,12 @@ func TestVirtualUnknownLocksAreWaitedOutUntilReform(t *testing.T) {
 
 // A program only serves its dashboard once Join has returned.
 func TestVirtualJoinReturnsWhileTheClusterWaitsForReform(t *testing.T) {
-	for name, damage := range map[string]func(outlasting, *pagedStore){
-		"a missing page": func(_ outlasting, store *pagedStore) { store.Delete("distlock.locks-1") },
+	for name, damage := range map[string]func(persistent, *pagedStore){
+		"a missing page": func(_ persistent, store *pagedStore) { store.Delete("distlock.locks-1") },
 		"a bound":        storeBound,
 	} {
 		t.Run(name, func(t *testing.T) {
-			withPages(t, 3, func(o outlasting, store *pagedStore) {
+			withPages(t, 3, func(o persistent, store *pagedStore) {
 				o.fill(o.all[0])
 				for _, m := range o.all {
 					m.Crash()

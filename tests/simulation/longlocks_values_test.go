@@ -26,14 +26,14 @@ const (
 )
 
 // withSecret is like withPages, for processes that share firstSecret.
-func withSecret(t *testing.T, n int, f func(o outlasting, store *pagedStore)) {
+func withSecret(t *testing.T, n int, f func(o persistent, store *pagedStore)) {
 	t.Helper()
 	world.Run(t, 1, func(w *world.World) {
 		store := newPagedStore()
 		for range n {
-			setSecrets(outlasting{World: w, store: store}.newProcess(), firstSecret)
+			setSecrets(persistent{World: w, store: store}.newProcess(), firstSecret)
 		}
-		f(startOutlasting(w, n, store), store)
+		f(startPersistent(w, n, store), store)
 	})
 }
 
@@ -46,13 +46,13 @@ func valueOf(key string) []byte {
 	return []byte(strings.Repeat(key+" is being exported. ", 100)[:1024])
 }
 
-func (o outlasting) lockWithValue(m *world.Member, key string, opts ...distlock.LockOption) *distlock.Lock {
+func (o persistent) lockWithValue(m *world.Member, key string, opts ...distlock.LockOption) *distlock.Lock {
 	o.T.Helper()
 	return o.lock(m, key, slices.Concat(opts, []distlock.LockOption{distlock.Value(valueOf(key))})...)
 }
 
 // wantValue checks that key has one holder, with the given value.
-func (o outlasting) wantValue(m *world.Member, key string, want []byte) {
+func (o persistent) wantValue(m *world.Member, key string, want []byte) {
 	o.T.Helper()
 	o.awaitGrants(m)
 	holders, err := m.Cluster().Holders(o.Until(time.Second), key)
@@ -65,7 +65,7 @@ func (o outlasting) wantValue(m *world.Member, key string, want []byte) {
 }
 
 func TestVirtualARestoredLockKeepsItsValue(t *testing.T) {
-	withSecret(t, 1, func(o outlasting, _ *pagedStore) {
+	withSecret(t, 1, func(o persistent, _ *pagedStore) {
 		m := o.all[0]
 		const count = 60
 		var calls sync.WaitGroup
@@ -87,7 +87,7 @@ func TestVirtualARestoredLockKeepsItsValue(t *testing.T) {
 }
 
 func TestVirtualALockThatIsStoredBeforeItIsDetachedGetsItsValue(t *testing.T) {
-	withSecret(t, 3, func(o outlasting, _ *pagedStore) {
+	withSecret(t, 3, func(o persistent, _ *pagedStore) {
 		o.Net.SetDelays(100*time.Millisecond, 0)
 		o.lockWithValue(o.all[1], "k", distlock.Detached(time.Hour), distlock.Cooldown(time.Hour))
 		o.Net.SetDelays(time.Millisecond, 0)
@@ -97,12 +97,12 @@ func TestVirtualALockThatIsStoredBeforeItIsDetachedGetsItsValue(t *testing.T) {
 }
 
 func TestVirtualASurvivorReportsAValue(t *testing.T) {
-	for name, survivor := range map[string]func(o outlasting) (holder *world.Member, crashed []*world.Member){
-		"a voter":    func(o outlasting) (*world.Member, []*world.Member) { return o.all[0], o.all[:2] },
-		"the holder": func(o outlasting) (*world.Member, []*world.Member) { return o.newClient(), o.all },
+	for name, survivor := range map[string]func(o persistent) (holder *world.Member, crashed []*world.Member){
+		"a voter":    func(o persistent) (*world.Member, []*world.Member) { return o.all[0], o.all[:2] },
+		"the holder": func(o persistent) (*world.Member, []*world.Member) { return o.newClient(), o.all },
 	} {
 		t.Run(name, func(t *testing.T) {
-			withPages(t, 3, func(o outlasting, store *pagedStore) {
+			withPages(t, 3, func(o persistent, store *pagedStore) {
 				holder, crashed := survivor(o)
 				o.lockWithValue(holder, "k", distlock.Detached(time.Hour))
 				store.Delete(fixture.DefaultGroup)
@@ -114,9 +114,9 @@ func TestVirtualASurvivorReportsAValue(t *testing.T) {
 }
 
 func TestVirtualTheWitnessNeverSeesAValue(t *testing.T) {
-	for name, run := range map[string]func(*testing.T, int, func(outlasting, *pagedStore)){"a secret": withSecret, "no secret": withPages} {
+	for name, run := range map[string]func(*testing.T, int, func(persistent, *pagedStore)){"a secret": withSecret, "no secret": withPages} {
 		t.Run(name, func(t *testing.T) {
-			run(t, 1, func(o outlasting, store *pagedStore) {
+			run(t, 1, func(o persistent, store *pagedStore) {
 				for i := range 20 {
 					o.Succeeds(o.lockWithValue(o.all[0], fmt.Sprint("order/", i), distlock.Detached(time.Hour)).Extend(o.Until(time.Second), 2*time.Hour))
 				}
@@ -147,7 +147,7 @@ func TestVirtualValuesFollowARotationOfTheSecret(t *testing.T) {
 		"another secret": {[][]string{{secondSecret}}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withSecret(t, 1, func(o outlasting, _ *pagedStore) {
+			withSecret(t, 1, func(o persistent, _ *pagedStore) {
 				m := o.all[0]
 				o.lockWithValue(m, "k", distlock.Detached(time.Hour))
 				for _, secrets := range c.steps {
@@ -161,7 +161,7 @@ func TestVirtualValuesFollowARotationOfTheSecret(t *testing.T) {
 }
 
 func TestVirtualOnlyARestoredValueRaisesTheLogFormat(t *testing.T) {
-	withSecret(t, 1, func(o outlasting, _ *pagedStore) {
+	withSecret(t, 1, func(o persistent, _ *pagedStore) {
 		m := o.all[0]
 		wantFormat := func(want uint64) {
 			o.awaitGrants(m)
@@ -180,7 +180,7 @@ func TestVirtualOnlyARestoredValueRaisesTheLogFormat(t *testing.T) {
 }
 
 func TestVirtualValuesThatFillTheWitnessCostNoHeldLock(t *testing.T) {
-	withSecret(t, 3, func(o outlasting, store *pagedStore) {
+	withSecret(t, 3, func(o persistent, store *pagedStore) {
 		store.allow(2)
 		var locks []*distlock.Lock
 		for len(locks) < severalPages {

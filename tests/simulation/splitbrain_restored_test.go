@@ -81,7 +81,7 @@ func TestVirtualAnExtensionOutlastsAWrongReform(t *testing.T) {
 func TestVirtualTheLosersLocksOutlastAWrongReform(t *testing.T) {
 	world.Run(t, 3, func(w *world.World) {
 		r := reformWrongly(w)
-		o, majority := outlasting{World: w}, w.Others(r.Member)
+		o, majority := persistent{World: w}, w.Others(r.Member)
 		o.lock(majority[0], "payment", distlock.Detached(time.Hour))
 		o.lock(majority[1], "report", distlock.Cooldown(time.Hour))
 		w.Succeeds(r.Cluster().Extend(w.Until(10*time.Second), r.detached.Handle(), 2*time.Hour))
@@ -103,7 +103,7 @@ func TestVirtualAWrongReformRevivesNoLock(t *testing.T) {
 		w.Succeeds(rival.Cluster().Release(w.Until(time.Minute), r.detached.Handle()))
 		w.Net.HealAll()
 		time.Sleep(time.Minute)
-		outlasting{World: w}.wantFree(rival, "detached")
+		persistent{World: w}.wantFree(rival, "detached")
 	})
 }
 

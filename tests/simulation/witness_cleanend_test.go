@@ -106,7 +106,7 @@ func TestVirtualAWorkerWithoutTheWitnessStaysTheOnlyHolder(t *testing.T) {
 func TestVirtualACleanShutdownOutlastsAFewFailedWrites(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
 		var failures atomic.Int64
-		o := startOutlasting(w, 1, delayedWitness{world.NewTable(), func(_ context.Context, isSwap bool) error {
+		o := startPersistent(w, 1, delayedWitness{world.NewTable(), func(_ context.Context, isSwap bool) error {
 			if isSwap && failures.Add(-1) >= 0 {
 				return errors.New("connection reset")
 			}

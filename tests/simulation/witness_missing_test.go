@@ -359,12 +359,12 @@ func TestVirtualASurvivorsLockOutlastsADeletedRecord(t *testing.T) {
 	for name, survive := range map[string]func(d database, old *world.Member) *world.Member{
 		"a client": func(d database, old *world.Member) *world.Member {
 			client := d.start(func(m *world.Member) { m.Config.NoVote = true })
-			outlasting{World: d.World}.lock(client, "kept", distlock.Detached(time.Hour))
+			persistent{World: d.World}.lock(client, "kept", distlock.Detached(time.Hour))
 			old.Crash()
 			return client
 		},
 		"a leader without a lease": func(d database, old *world.Member) *world.Member {
-			outlasting{World: d.World}.lock(old, "kept", distlock.Detached(time.Hour))
+			persistent{World: d.World}.lock(old, "kept", distlock.Detached(time.Hour))
 			old.WitnessLine().Cut.Store(true)
 			time.Sleep(time.Minute)
 			time.AfterFunc(firstStartWait/2, func() { old.WitnessLine().Cut.Store(false) })
@@ -376,7 +376,7 @@ func TestVirtualASurvivorsLockOutlastsADeletedRecord(t *testing.T) {
 				old, _ := d.holder()
 				survivor := survive(d, old)
 				d.table.Drop()
-				next, o := d.start(), outlasting{World: d.World}
+				next, o := d.start(), persistent{World: d.World}
 				o.awaitGrants(next, survivor)
 				o.wantBusy(next, "kept")
 			})
@@ -417,7 +417,7 @@ func TestVirtualAProcessThatAddsAWitnessOverlooksNoAddress(t *testing.T) {
 // three starts a cluster with three voters, and returns them with the leader first.
 func (d database) three(opts ...func(*world.Member)) []*world.Member {
 	d.Net.SetDelays(time.Millisecond, 0)
-	outlasting{World: d.World}.awaitGrants(d.start(opts...), d.start(opts...), d.start(opts...))
+	persistent{World: d.World}.awaitGrants(d.start(opts...), d.start(opts...), d.start(opts...))
 	d.Within(time.Minute, "three voters", func() bool { return d.VoterCount() == 3 })
 	time.Sleep(world.AMoment)
 	return d.LeaderFirst()
@@ -439,7 +439,7 @@ func TestVirtualNoFollowerOvertakesALeaderThatWaitsToRecreateItsRecord(t *testin
 		d.table.Drop()
 		cutFromWitness(false, all...)
 		time.Sleep(world.AMoment)
-		outlasting{World: d.World}.awaitGrants(append(all, d.start())...)
+		persistent{World: d.World}.awaitGrants(append(all, d.start())...)
 		if all[1].ClusterID() != was {
 			d.Errorf("the cluster was replaced, and no fault explains that")
 		}

@@ -34,7 +34,7 @@ const (
 type book struct {
 	pages    []*page // by number; page 0 is the record itself
 	entries  map[uint64]*entry
-	homeless []*entry // the entries that have no page yet, oldest first; may include ended ones
+	unplaced []*entry // the entries that have no page yet, oldest first; may include ended ones
 	arrivals int      // the entries that were added since takeArrivals
 }
 
@@ -78,18 +78,18 @@ func (p *page) room() int {
 
 // An entry is a lock in the book.
 type entry struct {
-	raftfsm.Outlasting
+	raftfsm.PersistentLock
 	seen time.Time // when the lock's times were current
 	// renewal is the duration that is stored while the lock is being renewed, in ms, and otherwise 0.
 	renewal int64
 	spare   time.Duration // by how much renewal may exceed the remaining time
 
 	size  int
-	page  *page  // nil while the entry is homeless
+	page  *page  // nil while the entry is unplaced
 	needs uint64 // the change of its page that must be saved before a caller learns of the lock
 
-	isInherited bool // the lock may be in a page that isn't loaded yet
-	hasEnded    bool
+	isFromEarlierTerm bool // so it may be in a page that isn't loaded yet
+	hasEnded          bool
 }
 
 // isStored reports whether e's page has what the state says about the lock.
@@ -151,11 +151,11 @@ func (b *book) live(id uint64) *entry {
 }
 
 // put makes the book agree with l, and returns its entry. An existing entry keeps its value.
-func (b *book) put(l raftfsm.Outlasting, now time.Time) *entry {
+func (b *book) put(l raftfsm.PersistentLock, now time.Time) *entry {
 	e := b.live(l.Fence)
 	if e == nil {
-		e = &entry{Outlasting: l, seen: now, size: record.SizeOf(l.Restored)}
-		b.entries[l.Fence], b.homeless = e, append(b.homeless, e)
+		e = &entry{PersistentLock: l, seen: now, size: record.SizeOf(l.Restored)}
+		b.entries[l.Fence], b.unplaced = e, append(b.unplaced, e)
 		b.arrivals++
 		return e
 	}
@@ -172,7 +172,7 @@ func (b *book) put(l raftfsm.Outlasting, now time.Time) *entry {
 	}
 	// One early renewal doesn't set the pace.
 	e.spare = min(max(minSpare, spareRenewals*now.Sub(e.seen), e.spare/2), maxSpare)
-	e.Outlasting, e.seen = l, now
+	e.PersistentLock, e.seen = l, now
 	if isCovered && e.renewal <= 2*(l.Left+renewalMargin) {
 		return e
 	}
@@ -188,7 +188,7 @@ func (b *book) put(l raftfsm.Outlasting, now time.Time) *entry {
 // withValue replaces e with a new entry that has the given value, and so may need another page. No
 // caller may have learned of e's lock.
 func (b *book) withValue(e *entry, value []byte, now time.Time) *entry {
-	l := e.Outlasting
+	l := e.PersistentLock
 	l.Value = value
 	b.remove(l.Fence, now)
 	return b.put(l, e.seen)
@@ -281,7 +281,7 @@ func (b *book) load(p *page, copies []wire.Restored) {
 
 // noteEnded notes that p has a copy of a lock that has ended, so that its Unlock can wait for p.
 func (b *book) noteEnded(p *page, l wire.Restored) {
-	e := &entry{Outlasting: raftfsm.Outlasting{Restored: l}, page: p, needs: p.changed, hasEnded: true}
+	e := &entry{PersistentLock: raftfsm.PersistentLock{Restored: l}, page: p, needs: p.changed, hasEnded: true}
 	b.entries[l.Fence], p.removed = e, append(p.removed, e)
 }
 
@@ -290,12 +290,12 @@ func (b *book) isLoaded() bool {
 	return !slices.ContainsFunc(b.pages, func(p *page) bool { return !p.isLoaded })
 }
 
-// waiting returns the homeless entries that a page could take now.
+// waiting returns the unplaced entries that a page could take now.
 func (b *book) waiting() (all []*entry) {
-	b.homeless = slices.DeleteFunc(b.homeless, func(e *entry) bool { return e.hasEnded || e.page != nil })
+	b.unplaced = slices.DeleteFunc(b.unplaced, func(e *entry) bool { return e.hasEnded || e.page != nil })
 	isLoaded := b.isLoaded()
-	for _, e := range b.homeless {
-		if e.size <= record.PageRoom && (isLoaded || !e.isInherited) {
+	for _, e := range b.unplaced {
+		if e.size <= record.PageRoom && (isLoaded || !e.isFromEarlierTerm) {
 			all = append(all, e)
 		}
 	}

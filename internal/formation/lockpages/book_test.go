@@ -14,9 +14,9 @@ import (
 var began = time.Unix(1767323000, 0)
 
 // detached returns a lock whose timer was set by the log entry armed.
-func detached(id, armed uint64, left time.Duration) raftfsm.Outlasting {
+func detached(id, armed uint64, left time.Duration) raftfsm.PersistentLock {
 	l := wire.Restored{Keys: []string{"k"}, Fence: id, Check: wire.UUID{7}, Left: left.Milliseconds()}
-	return raftfsm.Outlasting{Restored: l, Armed: armed}
+	return raftfsm.PersistentLock{Restored: l, Armed: armed}
 }
 
 // loadedBook returns a book with the given number of empty pages.
@@ -29,7 +29,7 @@ func loadedBook(pages int) *book {
 }
 
 // bookWith returns a book that has stored l in its only page.
-func bookWith(l raftfsm.Outlasting) (*book, *page, *entry) {
+func bookWith(l raftfsm.PersistentLock) (*book, *page, *entry) {
 	b := loadedBook(1)
 	p, e := b.pages[1], b.put(l, began)
 	b.fillPages(b.waiting())
@@ -61,7 +61,7 @@ func TestWhichChangesNeedAWrite(t *testing.T) {
 	first, renewed := detached(1, 1, 5*minute), detached(1, 2, 5*minute)
 	downgraded, cooling, attached := renewed, detached(1, 3, minute), detached(1, 0, 2*minute)
 	downgraded.Mode, cooling.Check, attached.Check = wire.Shared, wire.NoHandle, wire.NoHandle
-	type locks = []raftfsm.Outlasting
+	type locks = []raftfsm.PersistentLock
 	for name, c := range map[string]struct {
 		versions locks // all but the last are stored
 		want     write
@@ -176,7 +176,7 @@ func TestPagesFillEvenlyAndNeverOverflow(t *testing.T) {
 	l.Keys = []string{strings.Repeat("k", 100)}
 	perPage := record.PageRoom / record.SizeOf(l.Restored)
 	for i := range 2*perPage + 1 {
-		e := &entry{Outlasting: l, size: record.SizeOf(l.Restored)}
+		e := &entry{PersistentLock: l, size: record.SizeOf(l.Restored)}
 		e.Fence = uint64(i + 1)
 		first, second := b.pages[1].used, b.pages[2].used
 		want := b.pages[1]
@@ -200,7 +200,7 @@ func TestWhichLocksWaitForAPage(t *testing.T) {
 	huge := detached(4, 1, time.Hour)
 	huge.Keys = []string{strings.Repeat("k", record.PageRoom)}
 	inherited, fresh := b.put(detached(1, 1, time.Hour), began), b.put(detached(2, 1, time.Hour), began)
-	inherited.isInherited = true
+	inherited.isFromEarlierTerm = true
 	b.put(detached(3, 1, time.Hour), began)
 	b.remove(3, began)
 	b.put(huge, began)

@@ -9,7 +9,7 @@
 //     lasts, and the next cluster's grace period waits that out. This takes one write after a quiet
 //     period, and none while such locks are in use.
 //   - A long lock is stored. The record has room for a few, and counts the pages that have the
-//     others. The next cluster restores them all before its first grant (inherit.go). A lock that
+//     others. The next cluster restores them all before its first grant (restore.go). A lock that
 //     doesn't fit is refused.
 //
 // Each leadership term has one Keeper. It reads the pages, and then makes them follow the state
@@ -44,7 +44,8 @@
 // up, or that time has passed.
 //
 // A lock that predates the witness was never promised to outlast its cluster, so it is stored as
-// room allows. Until it is, the record isn't whole, and the next cluster also asks the survivors.
+// room allows. Until it is, the record isn't complete, and the next cluster also asks the
+// survivors.
 //
 // See tests/model/restore.pml and tests/model/pages.pml.
 package lockpages

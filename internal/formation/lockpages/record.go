@@ -87,13 +87,14 @@ func (k *Keeper) promiseLocked(now time.Time) promise {
 	return promise{short: r.short.at(now), pages: r.pages.at(now)}
 }
 
-// hasOwedLocked reports whether the witness still lacks an owed lock. It forgets the others.
-func (k *Keeper) hasOwedLocked() bool {
-	maps.DeleteFunc(k.owed, func(_ uint64, e *entry) bool {
+// hasBacklogLocked reports whether the witness still lacks a lock of the backlog. It forgets the
+// others.
+func (k *Keeper) hasBacklogLocked() bool {
+	maps.DeleteFunc(k.backlog, func(_ uint64, e *entry) bool {
 		isInRecord := e.page != nil && e.page.number == 0
 		return e.hasEnded || isInRecord || e.isStored()
 	})
-	return len(k.owed) > 0
+	return len(k.backlog) > 0
 }
 
 func roundUp(d, unit time.Duration) time.Duration { return (d + unit - 1).Truncate(unit) }
@@ -144,7 +145,7 @@ func (k *Keeper) ForHeartbeat(was record.Detached, lease time.Duration, isInGrac
 	d = k.describeLocked(s.promise, lease, now)
 	d.Short = max(d.Short, k.start.shortEnd.Sub(now))
 	// Survivors may yet report locks that the earlier record lacked.
-	d.IsWhole = d.IsWhole && (k.start.found.IsWhole || !isInGrace)
+	d.IsComplete = d.IsComplete && (k.start.found.IsComplete || !isInGrace)
 	return d, func() { k.acknowledge(s) }
 }
 
@@ -172,7 +173,7 @@ func (k *Keeper) describeLocked(p promise, lease time.Duration, now time.Time) r
 	return record.Detached{
 		Cluster: k.term.View().Cluster(), Until: date.Add(lease), Named: append(named.Held, named.Timed...),
 		Short: p.short, Pages: p.pages, Stamp: k.record.stamp(now), Date: date,
-		IsWhole: !k.hasOwedLocked(),
+		IsComplete: !k.hasBacklogLocked(),
 	}
 }
 

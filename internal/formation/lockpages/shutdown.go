@@ -47,7 +47,7 @@ func (k *Keeper) Flush(ctx context.Context) error {
 func (k *Keeper) followAllLocked() {
 	k.followTouchedLocked()
 	view := k.term.View()
-	for l := range view.AllOutlasting {
+	for l := range view.PersistentLocks {
 		k.considerLocked(view, l)
 	}
 	k.book.trimRenewals(0, time.Now())
@@ -64,7 +64,7 @@ func (k *Keeper) Last() record.Detached {
 
 	now, view := time.Now(), k.term.View()
 	p := promise{pages: k.book.extent()}
-	for l := range view.AllOutlasting {
+	for l := range view.PersistentLocks {
 		e := k.book.live(l.Fence)
 		switch lasts := millis(l.Lasts()); {
 		case e == nil && jobs.StoresState(view, l.Restored):

@@ -21,7 +21,7 @@
 //   - observer turns the state into the facts for package record.
 //   - platform asks where this process runs, and which servers have terminated.
 //   - recordClient makes all calls for the record (calls.go), including every write (write.go).
-//   - jobFeed and lockStore supply what the next cluster inherits. Pages have their own calls.
+//   - jobFeed and lockStore supply what the next cluster restores. Pages have their own calls.
 //   - heartbeatWriter composes the leader's heartbeats.
 //
 // Client and PlatformClient isolate the process from user code.

@@ -85,7 +85,7 @@ func beginExtend(term *leader.Term, call wire.ExtendCall, veto Veto) (reply func
 		if err != nil {
 			return nil, err
 		}
-		l, _ := term.View().Outlasting(call.Handle.Fence)
+		l, _ := term.View().PersistentLock(call.Handle.Fence)
 		return wire.ExtendReply{Code: code, Cooldown: l.Cooldown}.Encode(), nil
 	}
 }

@@ -24,8 +24,9 @@ type Detached struct {
 	Pages int             // the other long locks are in the pages from 1 to this number
 	Stamp
 	Date time.Time // when the series had the Stamp's uptime
-	// IsWhole means that the record and its pages have every long lock that a caller has learned of.
-	IsWhole bool
+	// IsComplete means that the record and its pages have every long lock that a caller has learned
+	// of.
+	IsComplete bool
 	// LogFormat is the latest log format that all of the cluster's members read, or 0 if unknown.
 	LogFormat uint64
 
@@ -79,13 +80,13 @@ type storedDetached struct {
 	Unnamed bound  `json:"unnamed,omitzero"`
 	Earlier bound  `json:"earlier,omitzero"`
 
-	Short    int64  `json:"short,omitzero"`
-	Pages    int    `json:"pages,omitzero"`
-	Series   string `json:"series,omitzero"`
-	Uptime   int64  `json:"uptime,omitzero"`
-	Date     int64  `json:"date,omitzero"` // in Unix milliseconds
-	Unlisted bound  `json:"unlisted,omitzero"`
-	IsWhole  bool   `json:"whole,omitzero"`
+	Short      int64  `json:"short,omitzero"`
+	Pages      int    `json:"pages,omitzero"`
+	Series     string `json:"series,omitzero"`
+	Uptime     int64  `json:"uptime,omitzero"`
+	Date       int64  `json:"date,omitzero"` // in Unix milliseconds
+	Unlisted   bound  `json:"unlisted,omitzero"`
+	IsComplete bool   `json:"whole,omitzero"`
 
 	LogFormat uint64 `json:"logFormat,omitzero"`
 }
@@ -97,7 +98,7 @@ func (d Detached) stored() *storedDetached {
 	s := &storedDetached{
 		Cluster: idText(d.Cluster), Until: d.Until.Add(time.Second - 1).Unix(), Named: encodeLocks(d.Named),
 		Unnamed: d.bounds.unnamed, Earlier: d.bounds.earlier, Short: d.Short.Milliseconds(), Pages: d.Pages,
-		Series: idText(d.Series), Uptime: d.Uptime.Milliseconds(), Unlisted: d.bounds.unlisted, IsWhole: d.IsWhole, LogFormat: d.LogFormat,
+		Series: idText(d.Series), Uptime: d.Uptime.Milliseconds(), Unlisted: d.bounds.unlisted, IsComplete: d.IsComplete, LogFormat: d.LogFormat,
 	}
 	if !d.Date.IsZero() {
 		s.Date = d.Date.Add(time.Millisecond - 1).UnixMilli()
@@ -112,7 +113,7 @@ func (s *storedDetached) decode() (d Detached, err error) {
 	d = Detached{
 		Until: time.Unix(s.Until, 0), bounds: bounds{s.Unnamed, s.Earlier, s.Unlisted},
 		Short: min(millis(s.Short), wire.ShortLimit), Pages: min(max(0, s.Pages), MaxPages),
-		Stamp: Stamp{Uptime: millis(s.Uptime)}, IsWhole: s.IsWhole, LogFormat: s.LogFormat,
+		Stamp: Stamp{Uptime: millis(s.Uptime)}, IsComplete: s.IsComplete, LogFormat: s.LogFormat,
 	}
 	if s.Date > 0 {
 		d.Date = time.UnixMilli(s.Date)

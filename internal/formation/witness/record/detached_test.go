@@ -24,7 +24,7 @@ func withPages() Record {
 		Cluster: wire.UUID{1}, Until: until, Named: []wire.Restored{l},
 		bounds: bounds{unnamed: bound{Short: 1000, Long: 900_000}, earlier: bound{Long: 200_000, Age: 20_000}, unlisted: bound{Short: 60_000}},
 		Short:  time.Second, Pages: 3, Stamp: Stamp{Series: wire.UUID{2}, Uptime: time.Hour}, Date: until.Add(-20 * time.Second),
-		IsWhole: true,
+		IsComplete: true,
 	}
 	return r
 }
@@ -68,8 +68,8 @@ func TestHostileDescriptionsOfLocks(t *testing.T) {
 
 func TestWhatAReaderInherits(t *testing.T) {
 	ofRC8, err := decodeDetached(`"margins":[30000],"unnamed":{"short":60000,"long":90000},"earlierMargin":5000`)
-	if err != nil || ofRC8.IsWhole {
-		t.Fatalf("got %+v, %v, want a description that isn't whole", ofRC8, err)
+	if err != nil || ofRC8.IsComplete {
+		t.Fatalf("got %+v, %v, want a description that isn't complete", ofRC8, err)
 	}
 	current, unlisted := withPages().Detached, withPages().Detached
 	unlisted.bounds.earlier = bound{}

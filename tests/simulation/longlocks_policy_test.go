@@ -23,7 +23,7 @@ func TestVirtualAClusterWithoutStorageRefusesLongLocks(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
 		w.Add(3, world.DefaultSessionTTL)
 		w.StartVoters(3)
-		o := outlasting{World: w}
+		o := persistent{World: w}
 		client := w.NewMember() // its own settings would accept any duration
 		client.Config.NoVote, client.Config.Expect, client.Config.SessionTTL = true, 1, time.Minute
 		client.Config.Peers = w.Peers
@@ -75,7 +75,7 @@ func TestVirtualALoneProcessRefusesLongLocks(t *testing.T) {
 // With Peers, as on Kubernetes, the first cluster only adds its witness as its grace period ends.
 func TestVirtualALongLockAtTheFirstStartWaitsForTheGracePeriod(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
-		o := outlasting{World: w, store: distlocktest.NewWitness()}
+		o := persistent{World: w, store: distlocktest.NewWitness()}
 		w.Add(3, world.DefaultSessionTTL, world.Restarts, func(m *world.Member) { m.Config.Witness = o.store })
 		var calls sync.WaitGroup
 		for i, m := range w.Members {
@@ -106,7 +106,7 @@ func TestVirtualLongLocksWorkOnceAWitnessIsAdded(t *testing.T) {
 			return err
 		}
 		client.Start()
-		outlasting{World: w}.awaitGrants(client)
+		persistent{World: w}.awaitGrants(client)
 		for _, m := range voters {
 			w.WantFailure("Lock", lock(), "", distlock.ErrInvalid)
 			w.LeaveInTurn(m)
@@ -122,15 +122,15 @@ func TestVirtualLongLocksWorkOnceAWitnessIsAdded(t *testing.T) {
 	})
 }
 
-func startWithoutWitness(w *world.World, opts ...func(*world.Member)) outlasting {
+func startWithoutWitness(w *world.World, opts ...func(*world.Member)) persistent {
 	w.Add(3, append(opts, world.DefaultSessionTTL, world.Restarts)...)
 	w.StartVoters(3)
-	return outlasting{World: w, store: distlocktest.NewWitness(), all: w.LeaderFirst()}
+	return persistent{World: w, store: distlocktest.NewWitness(), all: w.LeaderFirst()}
 }
 
 // addWitness adds o.store in a rolling update. The leader stays when the last process without it
-// leaves, so no link is renewed, and o.all[1] still has the terms of a cluster without a witness.
-func (o outlasting) addWitness() {
+// leaves, so no link is renewed, and o.all[1] still has the policy of a cluster without a witness.
+func (o persistent) addWitness() {
 	for _, m := range o.all {
 		o.LeaveInTurn(m)
 		m.Config.Witness = o.store
@@ -202,7 +202,7 @@ func TestVirtualADetachedLockTakesTwoCommitsAndNoCall(t *testing.T) {
 				store := distlocktest.NewWitness()
 				w.Add(3, world.DefaultSessionTTL, func(m *world.Member) { c.setUp(m, store) })
 				w.StartVoters(3)
-				o := outlasting{World: w}
+				o := persistent{World: w}
 				o.awaitGrants(w.Members...)
 				m := w.LeaderFirst()[1]
 				if c.expiry == shortExpiry {
@@ -238,7 +238,7 @@ func TestVirtualAWitnessOutageStartsNoCooldown(t *testing.T) {
 		"the session is lost": {30 * time.Second, []distlock.LockOption{distlock.Cooldown(time.Hour)}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withOutlasting(t, 3, distlocktest.NewWitness(), func(o outlasting) {
+			withPersistent(t, 3, distlocktest.NewWitness(), func(o persistent) {
 				o.cutWitness(true)
 				time.AfterFunc(c.outage, func() { o.cutWitness(false) })
 				var calls sync.WaitGroup

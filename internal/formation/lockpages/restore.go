@@ -27,7 +27,7 @@ type start struct {
 	unknown    error // why any key may be held, until that has passed or an operator gives up
 	isOpen     bool  // the record may describe this cluster
 
-	lastInherited uint64 // no lock with a higher token is in an earlier term's pages
+	lastOfEarlierTerms uint64 // no lock with a higher token is in an earlier term's pages
 
 	shortEnd time.Time // when the earlier cluster's short locks have expired
 }
@@ -67,9 +67,9 @@ type loadedPage struct {
 	hasLocks bool
 }
 
-// inherit waits for the first heartbeat, restores the earlier cluster's locks, and opens the book.
+// restore waits for the first heartbeat, restores the earlier cluster's locks, and opens the book.
 // It retries until it succeeds or ctx is done.
-func (k *Keeper) inherit(ctx context.Context) error {
+func (k *Keeper) restore(ctx context.Context) error {
 	for !k.HasBegun() {
 		if err := base.Sleep(ctx, base.Idle, k.work); err != nil {
 			return err
@@ -81,7 +81,7 @@ func (k *Keeper) inherit(ctx context.Context) error {
 		k.open(d, []loadedPage{{copies: d.Named}})
 		return nil
 	case !view.IsNew(): // a running cluster has added the witness
-		k.locked(func() { k.start.found.IsWhole = false })
+		k.locked(func() { k.start.found.IsComplete = false })
 		k.open(record.Detached{}, []loadedPage{{}})
 		return nil
 	}
@@ -89,7 +89,7 @@ func (k *Keeper) inherit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := k.restore(ctx, pages); err != nil {
+	if err := k.commitStandIns(ctx, pages); err != nil {
 		return err
 	}
 	if err := k.awaitUnknown(ctx, d, pages); err != nil {
@@ -146,8 +146,8 @@ func (k *Keeper) loadAll(ctx context.Context, d record.Detached) ([]loadedPage, 
 	return pages, k.retry(ctx, func() error { return k.confirm(ctx) })
 }
 
-// restore commits the locks of the given pages.
-func (k *Keeper) restore(ctx context.Context, pages []loadedPage) error {
+// commitStandIns commits a stand-in for each lock of the given pages.
+func (k *Keeper) commitStandIns(ctx context.Context, pages []loadedPage) error {
 	var locks []wire.Restored
 	for _, p := range pages {
 		locks = append(locks, p.copies...)
@@ -176,8 +176,8 @@ func (k *Keeper) openValues(locks []wire.Restored) {
 	}
 }
 
-// awaitUnknown follows restore. If d and its pages lack some of the earlier cluster's locks, it
-// blocks until those have expired, or an operator gives them up. A missing page has no expiry.
+// awaitUnknown follows commitStandIns. If d and its pages lack some of the earlier cluster's locks,
+// it blocks until those have expired, or an operator gives them up. A missing page has no expiry.
 func (k *Keeper) awaitUnknown(ctx context.Context, d record.Detached, pages []loadedPage) error {
 	var missing []string
 	for n, p := range pages {
@@ -197,7 +197,7 @@ func (k *Keeper) awaitUnknown(ctx context.Context, d record.Detached, pages []lo
 	}
 	k.locked(func() {
 		k.start.isRestored, k.start.unknown = true, unknown
-		k.start.found.IsWhole = d.IsWhole && unknown == nil
+		k.start.found.IsComplete = d.IsComplete && unknown == nil
 		k.notifyLocked()
 	})
 	if unknown != nil {
@@ -239,12 +239,12 @@ func (k *Keeper) open(d record.Detached, loaded []loadedPage) {
 	k.touched.take() // starts collecting changes, which must precede the view
 	view, now := k.term.View(), time.Now()
 	k.sessionTTL, _ = k.term.Replica.FSM.SessionTTL()
-	k.start.lastInherited = k.term.InheritedFence()
-	for l := range view.AllOutlasting {
+	k.start.lastOfEarlierTerms = k.term.InheritedFence()
+	for l := range view.PersistentLocks {
 		if e := k.considerLocked(view, l); e != nil {
-			e.isInherited = l.Fence <= k.start.lastInherited
-			if !k.start.found.IsWhole {
-				k.owed[l.Fence] = e
+			e.isFromEarlierTerm = l.Fence <= k.start.lastOfEarlierTerms
+			if !k.start.found.IsComplete {
+				k.backlog[l.Fence] = e
 			}
 		}
 	}
@@ -270,9 +270,9 @@ type Wait struct {
 	IsBlocked bool // time alone won't end the wait
 }
 
-// AwaitRestore blocks until the earlier cluster's long locks are restored, or ctx is done. The
+// AwaitReadyToGrant blocks until the earlier cluster's long locks are restored, or ctx is done. The
 // result is zero if they are, and its short locks have expired.
-func (k *Keeper) AwaitRestore(ctx context.Context) (w Wait) {
+func (k *Keeper) AwaitReadyToGrant(ctx context.Context) (w Wait) {
 	_ = k.await(ctx, func() (bool, error) { // w says why it has given up
 		s := &k.start
 		switch failure := cmp.Or(s.failure, k.witness.Failure()); {
@@ -307,14 +307,14 @@ func (k *Keeper) ShortLocksEnd() time.Time {
 	return k.start.shortEnd
 }
 
-// AwaitInherited blocks until the witness's locks are restored, and reports whether those are all
+// AwaitRestored blocks until the witness's locks are restored, and reports whether those are all
 // of the earlier cluster's long locks. If so, a survivor's report can only be out of date.
-func (k *Keeper) AwaitInherited(ctx context.Context) (isWhole bool, _ error) {
+func (k *Keeper) AwaitRestored(ctx context.Context) (isComplete bool, _ error) {
 	err := k.await(ctx, func() (bool, error) {
-		isWhole = k.start.found.IsWhole
+		isComplete = k.start.found.IsComplete
 		return k.start.isRestored, nil
 	})
-	return isWhole, err
+	return isComplete, err
 }
 
 // GiveUp acts on an operator's word that no holder of an unknown lock is still working. It ends the
