@@ -53,7 +53,7 @@ var faults = []fault{
 	{"survivor-ignores-its-last-entries", "internal/replica/laststate.go", "r.FSM.Preview(r.unapplied)",
 		"r.FSM.Preview(r.unapplied[:map[bool]int{false: len(r.unapplied)}[PLANTED]])"},
 	{"long-lock-needs-no-record", "internal/session/record.go", "return g.state == granted && ", "return !PLANTED && g.state == granted && "},
-	{"renewal-is-not-listed-in-full", "internal/formation/lockpages/book.go", "return e.Armed == 0 || e.renewal > 0", "return e.Armed == 0 || e.renewal > 0 && !PLANTED"},
+	{"renewal-is-not-listed-in-full", "internal/formation/lockpages/entry.go", "return e.Armed == 0 || e.renewal > 0", "return e.Armed == 0 || e.renewal > 0 && !PLANTED"},
 	{"unknown-locks-are-ignored", "internal/formation/lockpages/restore.go", "case left > 0:", "case left > 0 && !PLANTED:"},
 	{"late-report-undoes-an-unlock", "internal/leader/restore.go", "if !isCovered && !wasUnlocked {", "if PLANTED || !isCovered && !wasUnlocked {"},
 

@@ -16,19 +16,9 @@ import (
 // Invariant: a lock stays in its page until it ends. Pages are written independently, so a lock
 // that moved could be in neither page when the cluster fails.
 
-const (
-	// lightPage is the size up to which a page attracts new locks. Each change rewrites its whole
-	// page, so locks that come and go should not share one with many that stay.
-	lightPage = record.PageRoom / 4
-	// renewalMargin is added to a renewed lock's stored duration, in ms. The leader sees each renewal
-	// with a different delay, which must not look like a longer duration.
-	renewalMargin = 1000
-	// A renewed lock's stored duration exceeds its remaining time by some spare. Any extension may be
-	// the last one, and the next cluster would then prolong the lock by that much. The spare is
-	// therefore limited to spareRenewals times the interval between renewals, within these bounds.
-	spareRenewals      = 3
-	minSpare, maxSpare = 45 * time.Second, 5*time.Minute - sweepInterval
-)
+// lightPage is the size up to which a page attracts new locks. Each change rewrites its whole page,
+// so locks that come and go should not share one with many that stay.
+const lightPage = record.PageRoom / 4
 
 // A book is what a leader wants the pages to contain.
 type book struct {
@@ -76,55 +66,6 @@ func (p *page) room() int {
 	return record.PageRoom - p.used
 }
 
-// An entry is a lock in the book.
-type entry struct {
-	raftfsm.PersistentLock
-	seen time.Time // when the lock's times were current
-	// renewal is the duration that is stored while the lock is being renewed, in ms, and otherwise 0.
-	renewal int64
-	spare   time.Duration // by how much renewal may exceed the remaining time
-
-	size  int
-	page  *page  // nil while the entry is unplaced
-	needs uint64 // the change of its page that must be saved before a caller learns of the lock
-
-	isFromEarlierTerm bool // so it may be in a page that isn't loaded yet
-	hasEnded          bool
-}
-
-// isStored reports whether e's page has what the state says about the lock.
-func (e *entry) isStored() bool { return e.page != nil && e.page.saved >= e.needs }
-
-// isHeld reports whether e's time only starts to run when the cluster fails.
-func (e *entry) isHeld() bool { return e.Armed == 0 || e.renewal > 0 }
-
-// lasts returns for how long a stored copy of e can keep its keys locked.
-func (e *entry) lasts() time.Duration { return millis(max(e.Left, e.renewal) + e.Cooldown) }
-
-// copyAt returns what to store for e at the given time.
-func (e *entry) copyAt(now time.Time) wire.Restored {
-	l := e.Restored
-	if e.isHeld() {
-		l.Left = max(l.Left, e.renewal)
-		return l
-	}
-	l, _ = l.After(now.Sub(e.seen))
-	l.Left = max(1, l.Left) // only the leader's timer ends a lock
-	return l
-}
-
-// touch notes that e's page must be written. A caller must wait for that write if isNeeded is true.
-func (e *entry) touch(isNeeded bool) {
-	p := e.page
-	if p == nil {
-		return
-	}
-	p.changed++
-	if isNeeded {
-		e.needs = p.changed
-	}
-}
-
 func millis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
 
 // newBook returns a book for a record that counts the given number of pages. None is loaded yet.
@@ -159,29 +100,13 @@ func (b *book) put(l raftfsm.PersistentLock, now time.Time) *entry {
 		b.arrivals++
 		return e
 	}
-	isRearmed, isSameKind := e.Armed != l.Armed, e.Mode == l.Mode && e.Check == l.Check
-	hasGrown := l.Armed == 0 && l.Left > e.Left // with the SessionTTL
-	if !isRearmed && isSameKind && !hasGrown {
-		return e
+	switch {
+	case e.isUnchanged(l):
+	case e.isRenewedWithinStoredTime(l):
+		e.renewWithinStoredTime(l, now)
+	default:
+		e.change(l, now)
 	}
-	isRenewed := isRearmed && e.Armed != 0 && l.Armed != 0 && !l.IsCooldown()
-	isCovered := isRenewed && isSameKind && l.Left <= e.renewal
-	l.Holder, l.Since = e.Holder, e.Since // the state forgets the holder with its session
-	if !l.IsCooldown() {
-		l.Value = e.Value
-	}
-	// One early renewal doesn't set the pace.
-	e.spare = min(max(minSpare, spareRenewals*now.Sub(e.seen), e.spare/2), maxSpare)
-	e.PersistentLock, e.seen = l, now
-	if isCovered && e.renewal <= 2*(l.Left+renewalMargin) {
-		return e
-	}
-	if isRenewed {
-		e.renewal = l.Left + renewalMargin
-	} else if isRearmed {
-		e.renewal = 0
-	}
-	e.touch(!isCovered)
 	return e
 }
 
