@@ -52,7 +52,13 @@ func (c *calls) isAtLimit(b *book) bool { return c.isRefused() || len(b.pages) >
 func (c *calls) isRefused() bool { return c.refusal != nil && time.Since(c.refusedAt) < refusedFor }
 
 // startCallsLocked starts as many calls as the limits allow. Callers come first.
+//
+// Invariant: no call starts while the heartbeats are failing. They may lack a connection, and the
+// lease matters more than any page.
 func (k *Keeper) startCallsLocked(ctx context.Context) {
+	if k.witness.Failure() != nil {
+		return
+	}
 	c, pages := &k.calls, k.book.pages[1:]
 	from := c.last
 	for i := range pages {

@@ -23,6 +23,9 @@ const (
 // pageClient reads and writes pages. It is safe for concurrent use.
 type pageClient struct {
 	client *Client
+	// minLifetime is the lifetime of a heartbeat. Cancelling a call closes its connection, which the
+	// heartbeats may share, and a full database won't replace it.
+	minLifetime time.Duration
 
 	mu      sync.Mutex    // guards the fields below
 	took    time.Duration // about the longest of the recent calls
@@ -33,7 +36,7 @@ func newPageClient(cfg Config) *pageClient {
 	if cfg.Store == nil {
 		return nil
 	}
-	return &pageClient{client: newClient(cfg)}
+	return &pageClient{client: newClient(cfg), minLifetime: max(base.CallTimeout, record.HeartbeatLifetime(cfg.WitnessTimeout))}
 }
 
 func (p *pageClient) load(ctx context.Context, number int) (page record.Page, version string, _ error) {
@@ -67,7 +70,7 @@ func (p *pageClient) swap(ctx context.Context, number int, version string, page 
 func (p *pageClient) call(ctx context.Context, method string, number int, invoke func(context.Context, string) Reply) (reply Reply) {
 	name, began := record.PageName(p.client.Group, number), time.Now()
 	p.mu.Lock()
-	lifetime := min(max(base.CallTimeout, 2*p.took), maxPageCall)
+	lifetime := min(max(p.minLifetime, 2*p.took), maxPageCall)
 	p.mu.Unlock()
 
 	replies := make(chan Reply, 1)

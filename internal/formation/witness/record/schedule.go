@@ -107,14 +107,17 @@ func CallLimits(w, lastTook, leaseLeft time.Duration) Limits {
 	lifetime := min(2*w, maxLifetime)
 	patience := 2 * lastTook
 	if leaseLeft > 0 {
-		// This call may be holding the only connection to the store. If it hangs, cancel it early enough
-		// for the next call to renew the lease.
-		lifetime = min(w/5*3, maxLifetime)
+		lifetime = HeartbeatLifetime(w)
 		patience = min(patience, max(leaseLeft/2, lastTook+lastTook/4))
 	}
 	wait := max(HeartbeatInterval(w), min(w/4, pollInterval), patience)
 	return Limits{Wait: min(wait, lifetime), Lifetime: lifetime}
 }
+
+// HeartbeatLifetime returns the lifetime of a call under a lease. That call may be holding the only
+// connection to the store. If it hangs, it is cancelled early enough for the next one to renew the
+// lease.
+func HeartbeatLifetime(w time.Duration) time.Duration { return min(w/5*3, maxLifetime) }
 
 // Single returns the limits for a witness call that must not overlap with other calls. It shortens
 // the call's lifetime, so that a dead connection is replaced sooner. The lifetime then doubles for
