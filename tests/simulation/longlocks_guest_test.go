@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -118,4 +117,16 @@ func TestVirtualPagesOnAFullDatabaseCostNoOrdinaryLock(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestVirtualLocksThatEndInRandomOrderWriteLittle(t *testing.T) {
+	withPages(t, 1, func(o persistent, store *pagedStore) {
+		load := o.newChurn(o.all[0], 150)
+		load.run(20, 20*time.Second) // the first locks came in one burst, and so share a few pages
+		before := store.bytes.Load()
+		load.run(20, 10*time.Second)
+		if perDay := (store.bytes.Load() - before) * 8640; perDay > 6e9 {
+			o.Errorf("20 locks a second write %d MB a day, want at most 6 GB", perDay/1e6)
+		}
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/formation/witness/record"
 	"github.com/godistlock/distlock/internal/testkit/fixture"
@@ -29,6 +30,8 @@ const (
 	severalPages = 700
 	// witnessCall is how long a call to a pagedStore takes.
 	witnessCall = 20 * time.Millisecond
+	// leaseOverhead is what etcd keeps beside the record, for each version of a Lease.
+	leaseOverhead = 2000
 )
 
 // errLostReply makes a pagedStore apply a swap, and then fail it.
@@ -40,7 +43,9 @@ type pagedStore struct {
 	hidesClock    bool // like a user's own witness, it doesn't report its time
 	fault         atomic.Pointer[func(page int, isSwap bool) error]
 	loads, writes atomic.Int64
-	isRecordSlow  atomic.Bool // a call for the record itself takes ten times as long
+	bytes         atomic.Int64 // what all swaps cost, including those of the record
+	isKubernetes  bool         // it says that it only allows listed names, and keeps more than the record
+	isRecordSlow  atomic.Bool  // a call for the record itself takes ten times as long
 }
 
 func newPagedStore() *pagedStore { return &pagedStore{Table: world.NewTable()} }
@@ -83,6 +88,9 @@ func (s *pagedStore) reach(ctx context.Context, name string, isSwap bool) (_ con
 }
 
 func (s *pagedStore) Load(ctx context.Context, name string) ([]byte, string, error) {
+	if s.isKubernetes {
+		base.ReportRestriction(ctx)
+	}
 	ctx, fault := s.reach(ctx, name, false)
 	if fault != nil {
 		return nil, "", fault
@@ -96,6 +104,10 @@ func (s *pagedStore) Swap(ctx context.Context, name, version string, record []by
 		return "", false, fault
 	}
 	next, swapped, err := s.Table.Swap(ctx, name, version, record)
+	s.bytes.Add(int64(len(record)))
+	if s.isKubernetes {
+		s.bytes.Add(leaseOverhead)
+	}
 	return next, swapped, errors.Join(fault, err)
 }
 

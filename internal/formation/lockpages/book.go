@@ -18,7 +18,7 @@ import (
 
 // lightPage is the size up to which a page attracts new locks. Each change rewrites its whole page,
 // so locks that come and go should not share one with many that stay.
-const lightPage = record.PageRoom / 4
+const lightPage = record.PageRoom / 16
 
 // A book is what a leader wants the pages to contain.
 type book struct {

@@ -45,13 +45,14 @@ func report(b *testing.B, name string, times []time.Duration) {
 	b.ReportMetric(times[len(times)*99/100].Seconds()*1000, name+"-p99-ms")
 }
 
-// measureWrite times a Swap of a quarter of the largest record, as of a page that takes new locks.
+// measureWrite times a Swap of a sixteenth of the largest record, as of a page that takes new
+// locks.
 func measureWrite(b *testing.B, cfg distlock.Config) {
 	var version string
 	times := make([]time.Duration, 300)
 	for i := range times {
 		began := time.Now()
-		next, swapped, err := cfg.Witness.Swap(b.Context(), cfg.Group, version, bytes.Repeat([]byte("x"), record.MaxRecord/4))
+		next, swapped, err := cfg.Witness.Swap(b.Context(), cfg.Group, version, bytes.Repeat([]byte("x"), record.MaxRecord/16))
 		if !swapped {
 			b.Fatalf("Swap() = false, %v, want true", err)
 		}
