@@ -177,6 +177,15 @@ groups:
           summary: '{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is not using its witness, so it cannot recover automatically from losing quorum.'
           description: Open the lock dashboard. It shows the processes that lack Config.Witness, or the error.
 
+      - alert: DistlockWitnessNearlyFull
+        expr: max by (namespace, group) (distlock_cluster_pages_used_ratio) > 0.8
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The witness for {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is over 80% full. Once it is full, long detached locks and cooldowns fail with ErrLimit.'
+          description: On Kubernetes, add more pages to the Role. Otherwise hold fewer such locks, shorten their values, or set a DataDir.
+
       # increase() would miss a takeover, because new processes export new series.
       - alert: DistlockTakeover
         expr: max by (namespace, group) (distlock_witness_takeovers_total) > min by (namespace, group) (min_over_time(distlock_witness_takeovers_total[10m]))

@@ -341,6 +341,24 @@ tests:
               description: Open the lock dashboard. It shows the processes that lack Config.Witness, or the error.
       - {eval_time: 32m, alertname: DistlockWitnessUnused, exp_alerts: []}
 
+  - name: A witness that stays over 80% full causes an alert, whichever process leads.
+    interval: 30s
+    input_series:
+      - series: distlock_cluster_pages_used_ratio{group="shop", member="shop-1"}
+        values: 0.5 0.85 stale
+      - series: distlock_cluster_pages_used_ratio{group="shop", member="shop-2"}
+        values: _ _ 0.85 0.85 0.85 0.7
+    alert_rule_test:
+      - {eval_time: 30s, alertname: DistlockWitnessNearlyFull, exp_alerts: []}
+      - eval_time: 2m
+        alertname: DistlockWitnessNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: warning, group: shop}
+            exp_annotations:
+              summary: The witness for shop is over 80% full. Once it is full, long detached locks and cooldowns fail with ErrLimit.
+              description: On Kubernetes, add more pages to the Role. Otherwise hold fewer such locks, shorten their values, or set a DataDir.
+      - {eval_time: 3m, alertname: DistlockWitnessNearlyFull, exp_alerts: []}
+
   - name: A takeover by new processes causes an alert for ten minutes. A rolling update does not.
     interval: 15s
     input_series:

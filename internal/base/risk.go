@@ -61,7 +61,8 @@ func WithRestrictionReport(ctx context.Context, report func()) context.Context {
 }
 
 // ReportRestriction tells a store's caller that it may be allowed to use the record, but not the
-// pages. The caller then checks that before it needs one.
+// pages. The caller then checks that before it needs one. Only the Kubernetes API server does so,
+// and the caller also paces its writes for etcd.
 //
 // Frozen: published versions of kubewitness use it.
 func ReportRestriction(ctx context.Context) {

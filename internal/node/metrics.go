@@ -24,6 +24,7 @@ func (n *Node) Metrics() metrics.Process {
 	if w := n.Witness.Status(); w.Watching {
 		p.Witness = &metrics.Witness{
 			InUse: w.InUse, Failing: w.Failing, LastSuccess: w.LastSuccess, Timeout: w.Timeout, LeaseLeft: w.LeaseLeft, Takeovers: w.Takeovers,
+			Paced: n.Witness.PacedFor(),
 		}
 	}
 	if e := n.certificates.Expiry(); e != nil {
@@ -34,6 +35,7 @@ func (n *Node) Metrics() metrics.Process {
 	}
 	if term := n.Term(); term != nil && term.IsReady() {
 		p.Cluster = n.clusterMetrics(term)
+		p.Cluster.PagesUsed = n.Witness.PagesUsed(term)
 	}
 	return p
 }

@@ -278,8 +278,11 @@ func (m *Manager) recordRelease(ctx context.Context, fence uint64) {
 	if retention, isKnown := m.retention(); !isKnown || retention != wire.InWitness {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, returnWait)
-	defer cancel()
-	// The lock is released even if this fails, and the leader will drop it when it can.
-	_, _ = m.cfg.Carryover.AwaitRecord(ctx, wire.RecordCall{Change: wire.LockReleased, Fence: fence})
+	for isPaced := true; isPaced; {
+		ctx, cancel := context.WithTimeout(ctx, wire.ReleaseWait)
+		// The lock is released even if this fails, and the leader will drop it when it can.
+		reply, _ := m.cfg.Carryover.AwaitRecord(ctx, wire.RecordCall{Change: wire.LockReleased, Fence: fence})
+		cancel()
+		isPaced = reply.IsPaced
+	}
 }

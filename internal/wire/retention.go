@@ -124,12 +124,19 @@ func DecodeRecordCall(body []byte) (RecordCall, error) {
 // witness outage that locks survive by default, so that short locks keep working through it.
 const CoveredFor = 150 * time.Second
 
+// ReleaseWait is how long a caller waits for the reply about a LockReleased. The lock is released
+// either way, so the caller doesn't wait out a witness outage.
+const ReleaseWait = 2 * time.Second
+
 // RecordReply is the reply to CallRecord.
 type RecordReply struct {
 	// Covered says that the caller's next locks need no call if they last for at most this long.
 	Covered   time.Duration
 	IsRefused bool   // the cluster's Retention is Refused
 	NoRoom    string // why the witness can't store the lock, or ""
+	// IsPaced means that the witness works, but still has the released lock. The caller should ask
+	// again.
+	IsPaced bool
 }
 
 // Encode returns the body of the reply.
@@ -138,6 +145,7 @@ func (a RecordReply) Encode() []byte {
 	w.Int(a.Covered.Milliseconds())
 	w.Bool(a.IsRefused)
 	w.String(a.NoRoom[:min(len(a.NoRoom), MaxText)])
+	w.Bool(a.IsPaced)
 	return w.Bytes()
 }
 
@@ -145,6 +153,7 @@ func (a RecordReply) Encode() []byte {
 func DecodeRecordReply(body []byte) (RecordReply, error) {
 	r := NewReader(body)
 	a := RecordReply{Covered: min(decodeDuration(r), ShortLimit), IsRefused: r.Bool(), NoRoom: r.Text(MaxText)}
+	a.IsPaced = r.More() && r.Bool()
 	return a, r.End()
 }
 

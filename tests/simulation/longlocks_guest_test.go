@@ -130,3 +130,134 @@ func TestVirtualLocksThatEndInRandomOrderWriteLittle(t *testing.T) {
 		}
 	})
 }
+
+// onKubernetes is like withPages, for a single process whose Role allows the given number of pages.
+func onKubernetes(t *testing.T, pages int, f func(o persistent, store *pagedStore)) {
+	t.Helper()
+	store := newPagedStore()
+	store.isKubernetes = true
+	store.allow(pages)
+	withPersistent(t, 1, store, func(o persistent) { f(o, store) })
+}
+
+// metric returns the value of one of m's metrics, which must have a single series.
+func (o persistent) metric(m *world.Member, name string) float64 {
+	o.T.Helper()
+	all := m.Cluster().Metrics()
+	i := slices.IndexFunc(all, func(metric distlock.Metric) bool { return metric.Name == name })
+	if i < 0 {
+		o.Fatalf("there is no metric %s", name)
+	}
+	return all[i].Value
+}
+
+// wantWithinEtcdsShare runs load twice, and checks the pace of the second run.
+func (o persistent) wantWithinEtcdsShare(store *pagedStore, load func()) {
+	o.T.Helper()
+	load()
+	before, began := store.bytes.Load(), time.Now()
+	load()
+	const burst = 400_000 // the writes may get this far ahead once, not in each run
+	if kept := float64(store.bytes.Load()-before-burst) / time.Since(began).Minutes() * 10; kept > 250e6 {
+		o.Errorf("etcd would keep %.0f MB, want at most 250", kept/1e6)
+	}
+}
+
+func TestVirtualPagesKeepThePaceOfKubernetes(t *testing.T) {
+	onKubernetes(t, 24, func(o persistent, store *pagedStore) {
+		m := o.all[0]
+		load, held := o.newChurn(m, 2400), o.lock(m, "ordinary")
+		time.Sleep(2 * time.Second)
+		paced := o.metric(m, "distlock_witness_paced_seconds_total")
+		load.run(10, 5*time.Second)
+		if got := o.metric(m, "distlock_witness_paced_seconds_total"); got != paced {
+			o.Errorf("ten locks a second have waited for %.2f s, want no wait", got-paced)
+		}
+
+		o.wantWithinEtcdsShare(store, func() { load.run(100, 4*time.Second) })
+		o.WantBetween("the longest Lock", slices.Max(load.locking), 500*time.Millisecond, 1500*time.Millisecond)
+		o.WantBetween("the longest Unlock", slices.Max(load.unlocking), 500*time.Millisecond, 1500*time.Millisecond)
+		if got := o.metric(m, "distlock_witness_paced_seconds_total") - paced; got < 5 || got > 12 {
+			o.Errorf("the metric shows a wait of %.1f s, want about the 8 s of the load", got)
+		}
+		o.Unlock(held)
+
+		takeovers := o.ReadRecord(store).Takeovers
+		load.run(100, time.Second) // uses up the burst
+		o.restartGracefully(m)
+		o.wantExactly(m, load.held)
+		if got := o.ReadRecord(store).Takeovers; got != takeovers {
+			o.Errorf("the record counts %d takeovers, want %d after a clean shutdown", got, takeovers)
+		}
+	})
+}
+
+// Each extension outgrows the stored time, so it needs a heartbeat.
+func TestVirtualLocksInTheRecordKeepThePaceOfKubernetes(t *testing.T) {
+	onKubernetes(t, 0, func(o persistent, store *pagedStore) {
+		var locks []*distlock.Lock
+		for i := range 2 {
+			locks = append(locks, o.lock(o.all[0], fmt.Sprintf("%01000d", i), distlock.Detached(time.Hour)))
+		}
+		store.callTime.Store(int64(time.Millisecond))
+		expiry := time.Hour
+		o.wantWithinEtcdsShare(store, func() {
+			for end := time.Now().Add(4 * time.Second); time.Now().Before(end); {
+				expiry += time.Minute
+				o.Succeeds(locks[0].Extend(o.Until(time.Second), expiry))
+			}
+		})
+	})
+}
+
+// With so many pages, one write of each takes longer than an Unlock waits in an outage.
+func TestVirtualAPacedUnlockIsFinal(t *testing.T) {
+	onKubernetes(t, 100, func(o persistent, _ *pagedStore) {
+		m := o.all[0]
+		var locks []*distlock.Lock
+		for i := range 300 {
+			var keys []string
+			for _, last := range "abc" {
+				keys = append(keys, fmt.Sprintf("order/%0990d%c", i, last))
+			}
+			l, err := m.Cluster().LockAll(o.Until(time.Minute), keys, distlock.Detached(time.Hour))
+			o.Succeeds(err)
+			locks = append(locks, l)
+		}
+		var calls sync.WaitGroup
+		began := time.Now()
+		for _, l := range locks[200:] {
+			calls.Go(func() { o.Succeeds(l.Unlock(o.Until(time.Minute))) })
+		}
+		calls.Wait()
+		o.WantBetween("the last Unlock", time.Since(began), 2*time.Second, 5*time.Second)
+		o.crashAndRestart(m)
+		for _, l := range locks[200:] {
+			o.wantFree(m, l.Key())
+		}
+	})
+}
+
+func TestVirtualTheMetricShowsAFullWitnessBeforeErrLimit(t *testing.T) {
+	for _, pages := range []int{0, 3} {
+		for _, keySize := range []int{40, 1000} {
+			t.Run(fmt.Sprintf("%d pages, keys of %d bytes", pages, keySize), func(t *testing.T) {
+				onKubernetes(t, pages, func(o persistent, _ *pagedStore) {
+					m := o.all[0]
+					var used []float64
+					for {
+						_, err := m.Cluster().Lock(o.Until(time.Minute), fmt.Sprintf("%0*d", keySize, len(used)), distlock.Detached(time.Hour))
+						if errors.Is(err, distlock.ErrLimit) {
+							break
+						}
+						o.Succeeds(err)
+						used = append(used, o.metric(m, "distlock_cluster_pages_used_ratio"))
+					}
+					if half, last := used[(len(used)-1)/2], used[len(used)-1]; half < 0.45 || half > 0.55 || last != 1 {
+						o.Errorf("the metric is %.2f halfway and %.2f after the last lock, want 0.5 and 1", half, last)
+					}
+				})
+			})
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package simulation_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,6 +45,7 @@ type pagedStore struct {
 	fault         atomic.Pointer[func(page int, isSwap bool) error]
 	loads, writes atomic.Int64
 	bytes         atomic.Int64 // what all swaps cost, including those of the record
+	callTime      atomic.Int64 // replaces witnessCall, unless it is 0
 	isKubernetes  bool         // it says that it only allows listed names, and keeps more than the record
 	isRecordSlow  atomic.Bool  // a call for the record itself takes ten times as long
 }
@@ -65,7 +67,7 @@ func (s *pagedStore) allow(pages int) {
 // reach returns the context with which a call arrives at the table, or its fault.
 func (s *pagedStore) reach(ctx context.Context, name string, isSwap bool) (_ context.Context, fault error) {
 	_, number, isPage := strings.Cut(name, ".locks-")
-	delay := witnessCall
+	delay := cmp.Or(time.Duration(s.callTime.Load()), witnessCall)
 	if !isPage && s.isRecordSlow.Load() {
 		delay *= 10
 	}

@@ -307,6 +307,23 @@ func (p *page) markLost() {
 	}
 }
 
+// used implements Keeper.Used, for a store that allows the given number of further pages.
+func (b *book) used(morePages int) float64 {
+	var locks, size int
+	for _, p := range b.pages {
+		locks, size = locks+len(p.entries), size+p.used
+	}
+	if locks == 0 {
+		return 0
+	}
+	average := size / locks
+	free := morePages * (record.PageRoom / average)
+	for _, p := range b.pages {
+		free += max(0, p.room()) / average
+	}
+	return float64(locks) / float64(locks+free)
+}
+
 // extent returns the number of pages that the record must count. The empty pages at the end are
 // left out, so that they don't slow down the next start.
 func (b *book) extent() (pages int) {

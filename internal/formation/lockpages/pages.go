@@ -13,6 +13,9 @@ import (
 
 // This file reads and writes the pages. A page has one call at a time, and a write carries all of
 // its changes. A caller therefore waits for at most two writes, however many locks change.
+//
+// A store may also set a pace. The pages then take turns, so a caller waits for at most one write
+// of each page, and the changes that arrive meanwhile share those writes.
 
 const (
 	// maxCalls limits the concurrent calls that callers may be waiting for, and maxBackground the
@@ -38,6 +41,7 @@ type calls struct {
 	last                int // the page of the latest write; the others take turns from there
 	verified            int // the page that verifyNextLocked has chosen last
 
+	isPaced   bool // a write is waiting for the store's pace
 	wantsPage bool // the latest locks have found no light page
 	isGrowing bool
 	refusal   error // why the store has refused another page, or nil
@@ -51,14 +55,9 @@ func (c *calls) isAtLimit(b *book) bool { return c.isRefused() || len(b.pages) >
 // isRefused reports whether the store has recently refused another page.
 func (c *calls) isRefused() bool { return c.refusal != nil && time.Since(c.refusedAt) < refusedFor }
 
-// startCallsLocked starts as many calls as the limits allow. Callers come first.
-//
-// Invariant: no call starts while the heartbeats are failing. They may lack a connection, and the
-// lease matters more than any page.
-func (k *Keeper) startCallsLocked(ctx context.Context) {
-	if k.witness.Failure() != nil {
-		return
-	}
+// startWritesLocked starts as many writes as the limits allow. Callers come first. It returns how
+// long the next write must wait for the store's pace, or 0.
+func (k *Keeper) startWritesLocked(ctx context.Context) (delay time.Duration) {
 	c, pages := &k.calls, k.book.pages[1:]
 	from := c.last
 	for i := range pages {
@@ -66,11 +65,31 @@ func (k *Keeper) startCallsLocked(ctx context.Context) {
 		if p.isBusy || !p.isDirty() || !p.isWritable() || !k.record.isStamped {
 			continue
 		}
-		if slots, isFree := k.slotsLocked(p.awaited > p.saved); isFree {
-			c.last = p.number
-			k.startLocked(ctx, p, slots, k.write)
+		slots, isFree := k.slotsLocked(p.awaited > p.saved)
+		if !isFree {
+			continue
 		}
+		if delay := k.writeDelayLocked(); delay > 0 {
+			return delay
+		}
+		c.last = p.number
+		k.startLocked(ctx, p, slots, k.write)
 	}
+	return 0
+}
+
+// writeDelayLocked returns how long a write must wait for the store's pace. A shutdown has no time
+// to wait, and writes each page only once or twice.
+func (k *Keeper) writeDelayLocked() time.Duration {
+	if k.isEnding {
+		return 0
+	}
+	return k.witness.WriteDelay()
+}
+
+// startReadsLocked starts to load, verify and add pages, as far as the limits allow.
+func (k *Keeper) startReadsLocked(ctx context.Context) {
+	c, pages := &k.calls, k.book.pages[1:]
 	for _, p := range pages {
 		switch {
 		case p.isBusy:

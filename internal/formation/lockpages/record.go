@@ -110,7 +110,7 @@ func (k *Keeper) requestHeartbeatLocked() {
 	case r.latest.change < k.book.pages[0].changed && !r.isRequested:
 		r.isRequested = true
 		isFlooded := !r.areLocksRare(time.Now()) && k.calls.isAtLimit(k.book)
-		k.witness.RequestHeartbeat(!isFlooded)
+		k.witness.RequestHeartbeat(!isFlooded && k.writeDelayLocked() == 0)
 	}
 }
 

@@ -30,6 +30,7 @@ type Client struct {
 	calls     callList
 	clock     atomic.Pointer[storeClock] // nil until the Store has reported its time
 	restricts chan struct{}              // signalled if the Store only allows listed names; may be nil
+	pacer     pacer                      // enabled for such a Store, which is the Kubernetes API server
 
 	mu   sync.Mutex // guards risk
 	risk string
@@ -52,7 +53,10 @@ func (c *Client) Load(ctx context.Context, lifetime time.Duration, done func(Rep
 
 func (c *Client) load(cl *call, done func(Reply)) {
 	c.begin(cl, "Load", done, func(ctx context.Context) Reply {
-		ctx = base.WithRestrictionReport(ctx, func() { base.Wake(c.restricts) })
+		ctx = base.WithRestrictionReport(ctx, func() {
+			c.pacer.enable()
+			base.Wake(c.restricts)
+		})
 		data, version, err := c.Store.Load(ctx, c.Group)
 		switch {
 		case err != nil:
@@ -82,6 +86,7 @@ func (c *Client) swap(cl *call, version string, r record.Record, done func(Reply
 		}
 		ctx = base.WithNamesakeReport(ctx, c.warnOfNamesake)
 		risk := c.Risk()
+		c.pacer.count(len(data))
 		next, swapped, err := c.Store.Swap(base.WithRiskReport(ctx, func(text string) { risk = text }), c.Group, version, data)
 		isRefused := err == nil && !swapped
 		// A store can report that its settings risk losing writes, which we log as a warning. Ignore that

@@ -23,6 +23,7 @@ const (
 // pageClient reads and writes pages. It is safe for concurrent use.
 type pageClient struct {
 	client *Client
+	pacer  *pacer // the record's, because the store has one budget for both
 	// minLifetime is the lifetime of a heartbeat. Cancelling a call closes its connection, which the
 	// heartbeats may share, and a full database won't replace it.
 	minLifetime time.Duration
@@ -32,11 +33,14 @@ type pageClient struct {
 	refusal error         // why CheckPages can't read the first page, or nil
 }
 
-func newPageClient(cfg Config) *pageClient {
+func newPageClient(cfg Config, ofRecord *Client) *pageClient {
 	if cfg.Store == nil {
 		return nil
 	}
-	return &pageClient{client: newClient(cfg), minLifetime: max(base.CallTimeout, record.HeartbeatLifetime(cfg.WitnessTimeout))}
+	return &pageClient{
+		client: newClient(cfg), pacer: &ofRecord.pacer,
+		minLifetime: max(base.CallTimeout, record.HeartbeatLifetime(cfg.WitnessTimeout)),
+	}
 }
 
 func (p *pageClient) load(ctx context.Context, number int) (page record.Page, version string, _ error) {
@@ -55,8 +59,10 @@ func (p *pageClient) load(ctx context.Context, number int) (page record.Page, ve
 }
 
 func (p *pageClient) swap(ctx context.Context, number int, version string, page record.Page) (next string, _ error) {
+	data := page.Encode()
+	p.pacer.count(len(data))
 	reply := p.call(ctx, "Swap", number, func(ctx context.Context, name string) Reply {
-		next, swapped, err := p.client.Store.Swap(ctx, name, version, page.Encode())
+		next, swapped, err := p.client.Store.Swap(ctx, name, version, data)
 		if !swapped {
 			next = ""
 		}
