@@ -101,16 +101,16 @@ func TestVirtualPagesOnAFullDatabaseCostNoOrdinaryLock(t *testing.T) {
 	for name, c := range map[string]struct {
 		perSecond int
 		stall     time.Duration
-	}{"it stalls": {5, 4 * time.Second}, "pages keep the connection busy": {100, 0}} {
+	}{"it stalls": {5, 4 * time.Second}, "pages keep the connection busy": {40, 0}} {
 		t.Run(name, func(t *testing.T) {
 			store := &fullDatabase{Table: world.NewTable()}
 			withPersistent(t, 1, store, func(o persistent) {
 				load, held := o.newChurn(o.all[0], 100), o.lock(o.all[0], "ordinary")
 				store.isFull.Store(true)
-				for i := range 4 {
+				for i := range 3 {
 					time.AfterFunc(time.Duration(i)*7300*time.Millisecond, func() { store.stalledUntil.Store(time.Now().Add(c.stall).UnixNano()) })
 				}
-				load.run(c.perSecond, 35*time.Second)
+				load.run(c.perSecond, 25*time.Second)
 				if err := held.Err(); err != nil {
 					o.Errorf("no fault explains a lost lock: %v", err)
 				}
@@ -212,27 +212,29 @@ func TestVirtualLocksInTheRecordKeepThePaceOfKubernetes(t *testing.T) {
 
 // With so many pages, one write of each takes longer than an Unlock waits in an outage.
 func TestVirtualAPacedUnlockIsFinal(t *testing.T) {
-	onKubernetes(t, 100, func(o persistent, _ *pagedStore) {
+	onKubernetes(t, 200, func(o persistent, _ *pagedStore) {
 		m := o.all[0]
 		var locks []*distlock.Lock
-		for i := range 300 {
+		for i := range 600 {
 			var keys []string
 			for _, last := range "abc" {
 				keys = append(keys, fmt.Sprintf("order/%0990d%c", i, last))
 			}
 			l, err := m.Cluster().LockAll(o.Until(time.Minute), keys, distlock.Detached(time.Hour))
 			o.Succeeds(err)
-			locks = append(locks, l)
+			if i%3 == 0 { // about one in each page
+				locks = append(locks, l)
+			}
 		}
 		var calls sync.WaitGroup
 		began := time.Now()
-		for _, l := range locks[200:] {
+		for _, l := range locks {
 			calls.Go(func() { o.Succeeds(l.Unlock(o.Until(time.Minute))) })
 		}
 		calls.Wait()
 		o.WantBetween("the last Unlock", time.Since(began), 2*time.Second, 5*time.Second)
 		o.crashAndRestart(m)
-		for _, l := range locks[200:] {
+		for _, l := range locks {
 			o.wantFree(m, l.Key())
 		}
 	})

@@ -46,7 +46,7 @@ type pagedStore struct {
 	loads, writes atomic.Int64
 	bytes         atomic.Int64 // what all swaps cost, including those of the record
 	callTime      atomic.Int64 // replaces witnessCall, unless it is 0
-	isKubernetes  bool         // it says that it only allows listed names, and keeps more than the record
+	isKubernetes  bool         // it asks for pacing, and keeps more than the record
 	isRecordSlow  atomic.Bool  // a call for the record itself takes ten times as long
 }
 

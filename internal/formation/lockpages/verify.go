@@ -22,10 +22,11 @@ func (k *Keeper) verifyNextLocked() {
 	}
 }
 
-// verifyUpToLocked schedules the pages up to the given number.
+// verifyUpToLocked schedules the pages up to the given number. A page that is about to be read or
+// written needs no other call.
 func (k *Keeper) verifyUpToLocked(last int) {
 	for _, p := range k.book.pages[1 : last+1] {
-		p.isDue = true
+		p.isDue = p.isLoaded && !p.isDirty()
 	}
 }
 

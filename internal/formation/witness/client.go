@@ -30,7 +30,7 @@ type Client struct {
 	calls     callList
 	clock     atomic.Pointer[storeClock] // nil until the Store has reported its time
 	restricts chan struct{}              // signalled if the Store only allows listed names; may be nil
-	pacer     pacer                      // enabled for such a Store, which is the Kubernetes API server
+	pacer     pacer                      // enabled for such a Store
 
 	mu   sync.Mutex // guards risk
 	risk string
