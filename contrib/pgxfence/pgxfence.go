@@ -45,6 +45,10 @@ type DB interface {
 // commits. It blocks until the transaction finishes or ctx is done. The lock must be exclusive, or
 // the error matches distlock.ErrInvalid.
 //
+// Tx sends BEGIN in one batch with the guard's statement, so a key that already has a row costs no
+// extra round trip. A tracer only sees those two statements if it implements pgx.BatchTracer. If db
+// is your own type, or Options has a BeginQuery, Tx calls db.BeginTx and takes one more round trip.
+//
 // fn must pass ctx to every statement. Tx cannot interrupt one that has another context, so an
 // unresponsive database would block Tx and keep the key locked.
 //
@@ -78,19 +82,19 @@ func (g Guard) Tx(ctx context.Context, db DB, lock *distlock.Lock, fn func(tx pg
 	var admitErr error
 	defer func() { jobs.CancelIfRejected(lock, admitErr) }() // after the rollback
 	return table.RetryTx(ctx, func() error {
-		tx, err := db.BeginTx(ctx, g.Options)
+		managed, err := newManagedTx(ctx, db, g.Options)
 		if err != nil {
 			return err
 		}
-		defer func() { _ = tx.Rollback(ctx) }() // no-op after a commit
-		admitErr = table.AdmitManaged(ctx, nativeTx{tx}, lock.Keys(), int64(lock.Fence()))
+		defer managed.close(ctx)
+		admitErr = table.AdmitManaged(ctx, managed, lock.Keys(), int64(lock.Fence()))
 		if admitErr != nil {
 			return admitErr
 		}
-		if err := sqlfence.WhileHeld(ctx, lock, func() error { return fn(tx) }); err != nil {
+		if err := sqlfence.WhileHeld(ctx, lock, func() error { return fn(managed.tx) }); err != nil {
 			return err
 		}
-		return sqlfence.Commit(ctx, tx.Commit)
+		return sqlfence.Commit(ctx, managed.tx.Commit)
 	})
 }
 
@@ -165,16 +169,4 @@ func (g Guard) Prune(ctx context.Context, pool *pgxpool.Pool, olderThan time.Dur
 
 func (g Guard) standard() distlock.SQLGuard {
 	return distlock.SQLGuard{Dialect: distlock.Postgres, Table: g.Table}
-}
-
-// nativeTx adapts pgx to sqlfence.Tx.
-type nativeTx struct{ tx pgx.Tx }
-
-func (n nativeTx) Exec(ctx context.Context, query string, args ...any) error {
-	_, err := n.tx.Exec(ctx, query, args...)
-	return err
-}
-
-func (n nativeTx) Scan(ctx context.Context, query string, args []any, dest ...any) error {
-	return n.tx.QueryRow(ctx, query, args...).Scan(dest...)
 }

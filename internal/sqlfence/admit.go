@@ -69,7 +69,8 @@ func (t Table) Admit(ctx context.Context, tx Tx, keys []string, fence int64) err
 // client is never idle with a row lock and no timeout. In MySQL, it overwrites the session's
 // LAST_INSERT_ID(), which a caller's own transaction might still need (see upsertAndReport).
 //
-// Frozen: published versions of pgxfence use it.
+// Frozen: published versions of pgxfence use it. They send BEGIN with the first Scan, so in
+// PostgreSQL, no Exec may come before it.
 func (t Table) AdmitManaged(ctx context.Context, tx Tx, keys []string, fence int64) error {
 	if err := CheckArguments(ctx, keys, uint64(fence)); err != nil {
 		return err

@@ -13,7 +13,19 @@ import (
 )
 
 func (d database) pgxPool(t *testing.T) *pgxpool.Pool {
-	pool, err := pgxpool.New(t.Context(), d.dsn(t, ""))
+	return openPool(t, poolConfig(t, d.dsn(t, "")))
+}
+
+func poolConfig(t *testing.T, dsn string) *pgxpool.Config {
+	config, err := pgxpool.ParseConfig(dsn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return config
+}
+
+func openPool(t *testing.T, config *pgxpool.Config) *pgxpool.Pool {
+	pool, err := pgxpool.NewWithConfig(t.Context(), config)
 	if err != nil {
 		t.Fatal(err)
 	}

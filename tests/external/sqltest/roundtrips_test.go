@@ -13,6 +13,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/contrib/pgxfence"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 )
 
@@ -64,9 +65,8 @@ const oneStatement = "SELECT 1"
 
 // check counts the round trips of a guarded transaction, for one key and for three. The first round
 // only fills the driver's statement cache. docs/performance.md publishes these counts.
-func (c *tripCounter) check(t *testing.T, wantOne, wantThree trips, run func(*distlock.Lock) error) {
+func (c *tripCounter) check(t *testing.T, locks *distlock.Cluster, wantOne, wantThree trips, run func(*distlock.Lock) error) {
 	t.Helper()
-	locks := cluster(t)
 	count := func(keys []string) int64 {
 		lock := lockOf(t, locks, keys...)
 		c.trips.Store(0)
@@ -109,26 +109,39 @@ func TestRoundTripsOnPostgres(t *testing.T) {
 		noPing := stdlib.OptionShouldPing(func(context.Context, stdlib.ShouldPingParams) bool { return false })
 		db := stdlib.OpenDB(*c.pgxConfig(t, d), noPing)
 		defer db.Close()
-		c.check(t, trips{4, 5}, trips{4, 5}, guarded(t, d, db))
+		c.check(t, cluster(t), trips{4, 5}, trips{4, 5}, guarded(t, d, db))
 	})
 }
 
 func TestRoundTripsWithPgxfence(t *testing.T) {
-	only(t, distlock.Postgres, func(t *testing.T, d database) {
+	locks := cluster(t)
+	inEachQueryMode(t, func(t *testing.T, d database, config *pgxpool.Config) {
 		var c tripCounter
-		ctx, db := t.Context(), d.open(t)
-		conn, err := pgx.ConnectConfig(ctx, c.pgxConfig(t, d))
+		config.ConnConfig.DialFunc = c.dial
+		config.ShouldPing = func(context.Context, pgxpool.ShouldPingParams) bool { return false }
+		config.MaxConns = 1 // a second connection would have an empty statement cache
+		want := trips{3, 4}
+		if config.ConnConfig.DefaultQueryExecMode == pgx.QueryExecModeDescribeExec {
+			want = trips{4, 6} // this mode first describes each of the guard's statements
+		}
+		ctx, pool := t.Context(), openPool(t, config)
+		check := func(db pgxfence.DB) {
+			g := pgxfence.Guard{Table: d.guard(t, d.open(t)).Table}
+			c.check(t, locks, want, want, func(lock *distlock.Lock) error {
+				return g.Tx(ctx, db, lock, func(tx pgx.Tx) error {
+					_, err := tx.Exec(ctx, oneStatement)
+					return err
+				})
+			})
+		}
+		check(pool)
+		conn, err := pool.Acquire(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer conn.Close(ctx)
-		g := pgxfence.Guard{Table: d.guard(t, db).Table}
-		c.check(t, trips{4, 5}, trips{4, 5}, func(lock *distlock.Lock) error {
-			return g.Tx(ctx, conn, lock, func(tx pgx.Tx) error {
-				_, err := tx.Exec(ctx, oneStatement)
-				return err
-			})
-		})
+		defer conn.Release()
+		check(conn)
+		check(conn.Conn())
 	})
 }
 
@@ -156,5 +169,5 @@ func checkMySQLTrips(t *testing.T, d database) {
 	if config.InterpolateParams { // the driver prepares nothing
 		one, three = trips{8, 9}, trips{9, 10}
 	}
-	c.check(t, one, three, guarded(t, d, db))
+	c.check(t, cluster(t), one, three, guarded(t, d, db))
 }
