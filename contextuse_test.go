@@ -75,6 +75,9 @@ var contextCalls = map[string]func(context.Context, contextScene) error{
 	"Cluster.Do": func(ctx context.Context, s contextScene) error {
 		return s.c.Do(ctx, s.free, func(context.Context, distlock.Fence) error { return nil })
 	},
+	"Cluster.DoAll": func(ctx context.Context, s contextScene) error {
+		return s.c.DoAll(ctx, []string{s.free, s.free + "2"}, func(context.Context, distlock.Fence) error { return nil })
+	},
 
 	"Lock.Unlock":         func(ctx context.Context, s contextScene) error { return s.held.Unlock(ctx) },
 	"Lock.Extend":         func(ctx context.Context, s contextScene) error { return s.held.Extend(ctx, time.Hour) },

@@ -24,15 +24,15 @@ func withLock(parent, held context.Context, l *Lock) context.Context {
 	return context.WithValue(held, grantKey{}, contextGrant{fence: l.Fence(), lock: l, ctx: held, parent: parent})
 }
 
-// LockFrom returns the innermost lock attached to ctx by Do or Lock.Context, or nil if there is
-// none. Use it to call SQLGuard.Tx inside Do.
+// LockFrom returns the innermost lock attached to ctx by Do, DoAll or Lock.Context, or nil if there
+// is none. Use it to call SQLGuard.Tx inside Do.
 func LockFrom(ctx context.Context) *Lock {
 	c, _ := ctx.Value(grantKey{}).(contextGrant)
 	return c.lock
 }
 
-// FenceFrom returns the fencing token of the innermost lock attached to ctx by Do or Lock.Context.
-// It returns false if there is none.
+// FenceFrom returns the fencing token of the innermost lock attached to ctx by Do, DoAll or
+// Lock.Context. It returns false if there is none.
 //
 // That token does not protect the keys of outer locks: a process could lose the outer lock, acquire
 // the inner one, and pass the outer key's guard with the new token. Use the outer lock's context to

@@ -123,8 +123,8 @@ func Cooldown(d time.Duration) LockOption {
 	}
 }
 
-// Wait sets a timeout for acquiring the key in Lock, LockAll and Do. Unlike a deadline on ctx,
-// which also applies, it does not limit the work inside Do. On timeout, the error matches
+// Wait sets a timeout for acquiring the key in Lock, LockAll, Do and DoAll. Unlike a deadline on
+// ctx, which also applies, it does not limit the work inside Do. On timeout, the error matches
 // context.DeadlineExceeded, plus ErrBusy if the key was in use. For TryLock, it bounds the wait for
 // the cluster to become available. d must be positive and at most 30 days.
 func Wait(d time.Duration) LockOption {

@@ -1,6 +1,7 @@
 package distlocktest_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -42,6 +43,7 @@ var (
 
 	_ interface {
 		distlock.Locker
+		DoAll(context.Context, []string, func(context.Context, distlock.Fence) error, ...distlock.LockOption) error
 		Other() distlock.Locker
 		Held() []string
 		Lose()

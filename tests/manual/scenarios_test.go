@@ -22,7 +22,7 @@ var withoutScenario = map[string]string{
 }
 
 // lockCall matches the functions and methods that make a piece of code a recipe.
-var lockCall = regexp.MustCompile(`^((Try)?Lock(All|Context)?|Do|Adopt|Run(Singleton|Cron|Shards)|RetryAfter|Watch(Holders)?|NewLocker)$`)
+var lockCall = regexp.MustCompile(`^((Try)?Lock(All|Context)?|Do(All)?|Adopt|Run(Singleton|Cron|Shards)|RetryAfter|Watch(Holders)?|NewLocker)$`)
 
 func TestEachShownRecipeRunsInAScenario(t *testing.T) {
 	shown := map[string][]string{}
