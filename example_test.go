@@ -230,6 +230,21 @@ func ExampleCluster_LockAll() {
 	// Output: [account-2 account-1]
 }
 
+func ExampleCluster_DoAll() {
+	ctx, cluster := context.Background(), join()
+	defer cluster.Close()
+	accounts := []string{"account-2", "account-1"}
+	err := cluster.DoAll(ctx, accounts, func(ctx context.Context, _ distlock.Fence) error {
+		// Pass this lock to SQLGuard.Tx, which admits its token for both accounts.
+		fmt.Println(distlock.LockFrom(ctx).Keys())
+		return nil
+	}, distlock.Wait(5*time.Second))
+	fmt.Println(err)
+	// Output:
+	// [account-2 account-1]
+	// <nil>
+}
+
 func ExampleShared() {
 	ctx, cluster := context.Background(), join()
 	defer cluster.Close()
@@ -284,15 +299,6 @@ func ExampleDetached() {
 	// Output:
 	// <nil>
 	// true
-}
-
-func ExampleCluster_Adopt() {
-	ctx, cluster := context.Background(), join()
-	defer cluster.Close()
-	lock := must(cluster.Lock(ctx, "upload"))
-	taken := must(cluster.Adopt(ctx, lock.Handle())) // usually in another process
-	fmt.Println(lock.Err(), taken.Fence() > lock.Fence(), taken.Unlock(ctx))
-	// Output: moved to another holder true <nil>
 }
 
 func ExampleCooldown() {
