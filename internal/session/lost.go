@@ -102,12 +102,13 @@ func (m *Manager) witnessFailure() error {
 }
 
 // reportDetachedLocked logs the application's detached locks, which a closing session leaves
-// behind. It omits the locks of cron jobs and of package gocronlock, which are left behind on
-// purpose.
+// behind. It omits the locks of cron jobs, of package gocronlock and of rate limits, which are left
+// behind on purpose.
 func (m *Manager) reportDetachedLocked() {
 	var locks []*Grant
 	for _, g := range m.requests.bySeq {
-		if g.isHeld() && g.isDetached() && !g.background && !strings.HasSuffix(g.key, wire.GocronSuffix) {
+		isRateLimit := g.modeLocked() == wire.Units && !g.extras.working
+		if g.isHeld() && g.isDetached() && !g.background && !isRateLimit && !strings.HasSuffix(g.key, wire.GocronSuffix) {
 			locks = append(locks, g)
 		}
 	}

@@ -58,6 +58,20 @@ func TestSessionLostQuotesKeysOnlyInAList(t *testing.T) {
 	}
 }
 
+// A rate limit leaves its units behind on purpose, but a Do that is still running doesn't.
+func TestLeaveLogsDetachedUnitsOnlyDuringTheirWork(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *cluster) {
+		m, log := c.loggingMember("a")
+		mustRequest(t, m, detach(time.Hour, units(1, 3, "rate")))
+		mustRequest(t, m, detach(time.Hour, units(1, 3, "exports"))).WorkContext(bg)
+		_ = m.CloseSession(bg)
+		m.Close()
+		if want := "locks=1 key=exports\n"; strings.Count(log.String(), want) != 1 {
+			t.Errorf("got log %s, want %s once", log, want)
+		}
+	})
+}
+
 func TestLeaveLogsTheDetachedKeysLeftBehind(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, c *cluster) {
 		m, log := c.loggingMember("a")
