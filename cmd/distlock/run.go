@@ -44,6 +44,8 @@ Combine -n and --at-least to run COMMAND once when several machines share a cron
 duration longer than their clock skew and several seconds shorter than the interval, because KEY
 may stay locked for an extra SessionTTL/5, or an extra 2*SessionTTL if distlock is killed.
 A takeover while COMMAND runs can keep KEY locked for up to a minute longer.
+After an outage, the next run may be skipped, because KEY can then stay locked past its time: a lock
+on disk doesn't age while the cluster is stopped.
 --at-least needs a cluster with a witness or a data directory, and so does a --kill-after of over
 90% of SessionTTL. Other clusters refuse them with exit code 78, and a full witness with 75.
 
