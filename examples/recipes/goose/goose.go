@@ -1,6 +1,9 @@
 // Package goose implements a migration locker for github.com/pressly/goose/v3. goose's own lockers
 // need PostgreSQL or MySQL; this one works with any database.
 //
+// Provider.Up only acquires the lock if a migration is pending, so a process with an up-to-date
+// schema can start during a lock outage.
+//
 // goose's interface can't report a lost lock, so the locker uses a Detached lock. If you would
 // rather cancel the migration when the lock is lost, skip the locker and call Provider.Up from the
 // migrations recipe.

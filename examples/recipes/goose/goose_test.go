@@ -59,6 +59,20 @@ func TestMigrationRunsOnce(t *testing.T) {
 	})
 }
 
+func TestUpToDateSchemaNeedsNoLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 3)
+		providers := newProviders(t, c, func(context.Context, *sql.DB) error { return nil })
+		_, err := providers[1].Up(t.Context())
+		recipetest.Must(t, err)
+		c.Cut(0)
+		soon, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err = providers[0].Up(soon)
+		recipetest.Must(t, err)
+	})
+}
+
 func TestCancelledMigrationFreesTheLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distlocktest.New(t, 3)

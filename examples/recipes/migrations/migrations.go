@@ -1,17 +1,21 @@
 // Package migrations runs schema migrations in one process at a time. The first process applies
 // them; the others wait for it and then find nothing left to do.
 //
-// Migrate after distlock.Join, and before you accept requests. Joining can involve waiting for a
-// takeover, so if your service must answer probes in the meantime, use distlock.Start and serve
-// Cluster.Handler while you migrate. Its probes know nothing of the migration, so they pass while
-// it runs. Keep traffic away with a readiness check of your own, such as a probe of your public
-// port that you only open afterwards.
+// A process that finds no pending migration skips the lock. It can therefore start during a lock
+// outage, and serve the routes that need no locks. For that, create the Cluster with
+// distlock.Start, because Join waits for the cluster too.
+//
+// Migrate before you accept requests, and serve Cluster.Handler in the meantime if your service
+// must answer probes. They know nothing of the migration, so they pass while it runs. Keep traffic
+// away with a readiness check of your own, such as a probe of your public port that you only open
+// afterwards.
 //
 // Fencing tokens can't protect a schema, so keep your migration tool's own lock if it has one.
 package migrations
 
 import (
 	"context"
+	"database/sql"
 	"time"
 
 	"github.com/godistlock/distlock"
@@ -24,12 +28,32 @@ const (
 	limit = 24 * time.Hour
 )
 
-// Run calls up while holding the migration lock, and cancels up's context if the lock is lost. Use
-// it only if that really stops the migration. Otherwise, use [RunDetached].
-func Run(ctx context.Context, cluster *distlock.Cluster, up func(context.Context) error) error {
-	return cluster.Do(ctx, key, func(ctx context.Context, _ distlock.Fence) error {
-		return up(ctx)
-	}, distlock.Wait(limit), distlock.TTL(limit))
+// Check reports whether a migration is pending. One that has begun but not finished must count as
+// pending, or this process could start on a half-migrated schema.
+//
+// A Check first runs without the lock, so it must only read. goose's HasPending and
+// golang-migrate's constructors create their version table, so query that table directly.
+//
+// An error counts as pending, because a new database has no version table. The migration tool then
+// decides, so it must skip the migrations that were already applied.
+type Check func(context.Context) (isPending bool, err error)
+
+// GolangMigrateCheck returns a Check for golang-migrate. latest is the number of the last migration
+// that this release contains.
+func GolangMigrateCheck(db *sql.DB, latest int64) Check {
+	return func(ctx context.Context) (bool, error) {
+		var version int64
+		var isDirty bool // the migration with that version has begun, but not finished
+		err := db.QueryRowContext(ctx, "SELECT version, dirty FROM schema_migrations").Scan(&version, &isDirty)
+		return version < latest || isDirty, err
+	}
+}
+
+// Run calls up while holding the migration lock, unless check finds nothing pending. It cancels
+// up's context if the lock is lost. Use it only if that really stops the migration. Otherwise, use
+// [RunDetached].
+func Run(ctx context.Context, cluster *distlock.Cluster, check Check, up func(context.Context) error) error {
+	return migrate(ctx, cluster, check, up, distlock.TTL(limit))
 }
 
 // RunDetached is [Run] for migrations that can't be cancelled, either because the tool takes no
@@ -44,9 +68,27 @@ func Run(ctx context.Context, cluster *distlock.Cluster, up func(context.Context
 // was interrupted, only that it may have overlapped with another process's migration.
 //
 // An expiry above SessionTTL needs a cluster with a Witness or a DataDir, or RunDetached fails with
-// distlock.ErrInvalid.
-func RunDetached(ctx context.Context, cluster *distlock.Cluster, expiry time.Duration, up func() error) error {
-	return cluster.Do(ctx, key, func(context.Context, distlock.Fence) error {
-		return up()
-	}, distlock.Wait(limit), distlock.Detached(expiry))
+// distlock.ErrInvalid as soon as a migration is pending.
+func RunDetached(ctx context.Context, cluster *distlock.Cluster, expiry time.Duration, check Check, up func() error) error {
+	return migrate(ctx, cluster, check, func(context.Context) error { return up() }, distlock.Detached(expiry))
+}
+
+func migrate(ctx context.Context, cluster *distlock.Cluster, check Check, up func(context.Context) error, expiry distlock.LockOption) error {
+	if isUpToDate(ctx, check) {
+		return nil
+	}
+	return cluster.Do(ctx, key, func(ctx context.Context, _ distlock.Fence) error {
+		if isUpToDate(ctx, check) { // another process has migrated while we waited
+			return nil
+		}
+		if err := ctx.Err(); err != nil { // don't begin a migration that can't be cancelled
+			return err
+		}
+		return up(ctx)
+	}, distlock.Wait(limit), expiry)
+}
+
+func isUpToDate(ctx context.Context, check Check) bool {
+	isPending, err := check(ctx)
+	return err == nil && !isPending
 }

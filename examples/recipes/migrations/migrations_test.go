@@ -11,6 +11,8 @@ import (
 	"github.com/godistlock/distlock/examples/recipes/internal/recipetest"
 )
 
+func alwaysPending(context.Context) (bool, error) { return true, nil }
+
 // tryDuringPartition isolates process 0 until its session expires, then tries the key elsewhere.
 func tryDuringPartition(t *testing.T, c *distlocktest.Cluster) error {
 	c.Cut(0)
@@ -22,7 +24,7 @@ func tryDuringPartition(t *testing.T, c *distlocktest.Cluster) error {
 func TestPartitionCancelsRunAndFreesTheKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distlocktest.New(t, 3)
-		err := Run(t.Context(), c.Member(0), func(ctx context.Context) error {
+		err := Run(t.Context(), c.Member(0), alwaysPending, func(ctx context.Context) error {
 			recipetest.Must(t, tryDuringPartition(t, c))
 			recipetest.WantErr(t, ctx.Err(), context.Canceled)
 			return nil
@@ -34,7 +36,7 @@ func TestPartitionCancelsRunAndFreesTheKey(t *testing.T) {
 func TestRunDetachedKeepsTheKeyDuringPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distlocktest.New(t, 3)
-		err := RunDetached(t.Context(), c.Member(0), time.Minute, func() error {
+		err := RunDetached(t.Context(), c.Member(0), time.Minute, alwaysPending, func() error {
 			recipetest.WantErr(t, tryDuringPartition(t, c), distlock.ErrHeld)
 			return nil
 		})
@@ -45,7 +47,7 @@ func TestRunDetachedKeepsTheKeyDuringPartition(t *testing.T) {
 func TestExitAfterRunDetachedReportsALossLeavesTheKeyFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distlocktest.New(t, 3)
-		err := RunDetached(t.Context(), c.Member(0), time.Hour, func() error {
+		err := RunDetached(t.Context(), c.Member(0), time.Hour, alwaysPending, func() error {
 			recipetest.WantErr(t, tryDuringPartition(t, c), distlock.ErrHeld)
 			c.Heal()
 			time.Sleep(30 * time.Second)

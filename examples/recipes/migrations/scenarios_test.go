@@ -11,15 +11,19 @@ import (
 func TestScenariosOfRun(t *testing.T) {
 	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) {
 		s.Key = "migrations"
-		s.Once(0, func(ctx context.Context, p *scenario.Pod, up scenario.Func) error { return Run(ctx, p.Cluster, up) })
+		var db schema
+		s.Once(0, func(ctx context.Context, p *scenario.Pod, up scenario.Func) error {
+			return Run(ctx, p.Cluster, db.check, func(ctx context.Context) error { return db.record(up(ctx)) })
+		})
 	})
 }
 
 func TestScenariosOfRunDetached(t *testing.T) {
 	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) {
 		s.Key = key
+		var db schema
 		s.Once(time.Minute, func(ctx context.Context, p *scenario.Pod, up scenario.Func) error {
-			return RunDetached(ctx, p.Cluster, time.Minute, func() error { return up(ctx) })
+			return RunDetached(ctx, p.Cluster, time.Minute, db.check, func() error { return db.record(up(ctx)) })
 		})
 	})
 }

@@ -14,7 +14,7 @@ func recipe() scenario.DetachedRecipe {
 	return scenario.DetachedRecipe{
 		Expiry: expiry, WorkTime: expiry / 5 * 4,
 		Do: func(ctx context.Context, cluster *distlock.Cluster, work func()) error {
-			return RunDetached(ctx, cluster, expiry, func() error {
+			return RunDetached(ctx, cluster, expiry, alwaysPending, func() error {
 				work()
 				return nil
 			})
