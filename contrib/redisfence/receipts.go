@@ -67,41 +67,72 @@ func (t ticket) args() []any { return []any{t.lane, strconv.FormatUint(t.number,
 // luaResults serializes a script body's result for the receipt. We need our own format because
 // cjson loses precision, and miniredis, which users test with, lacks cmsgpack.
 //
-// A string is encoded as "s", its length, ":" and its bytes, and a number likewise with "n". A
-// table is its keys and values between "{" and "}". "t" is true and "-" is nil. "f" is false, or
-// any other value that Redis returns as null, such as cjson.null.
+// A string is encoded as "s", its length, ":" and its bytes, and a number as "n", its digits and
+// ":". A table is its values between "{" and "}". Each is preceded by "k" and its key, unless the
+// key is the next index of a list. "t" is true and "-" is nil. "f" is false, or any other value
+// that Redis returns as null, such as cjson.null. Only a resend of the same call decodes a result,
+// so releases needn't agree on this format.
+//
+// Redis serves nobody else while encode runs, and most of its time would go into formatting numbers
+// and creating strings. So it leaves out list indexes, and formats each string length only once.
 const luaResults = `
-	local function encode(value, out)
-		local kind = type(value)
-		if kind == 'table' then
-			out[#out + 1] = '{'
-			for k, v in pairs(value) do encode(v, encode(k, out)) end
-			out[#out + 1] = '}'
-		elseif kind == 'string' or kind == 'number' then
-			local text = kind == 'number' and string.format('%.17g', value) or value
-			out[#out + 1] = kind:sub(1, 1) .. #text .. ':' .. text
-		else
-			out[#out + 1] = value == true and 't' or value == nil and '-' or 'f'
+	local function encode(prefix, result)
+		local out, n, headers = {prefix}, 1, {}
+		local function add(value)
+			local kind = type(value)
+			n = n + 1
+			if kind == 'string' then
+				local length = #value
+				if not headers[length] then headers[length] = 's' .. length .. ':' end
+				out[n] = headers[length]
+				n = n + 1
+				out[n] = value
+			elseif kind == 'number' then
+				out[n] = string.format('n%.17g:', value)
+			elseif kind == 'table' then
+				out[n] = '{'
+				local index = 1
+				for k, v in pairs(value) do
+					if k == index then
+						index = index + 1
+					else
+						n = n + 1
+						out[n] = 'k'
+						add(k)
+					end
+					add(v)
+				end
+				n = n + 1
+				out[n] = '}'
+			else
+				out[n] = value == true and 't' or value == nil and '-' or 'f'
+			end
 		end
-		return out
+		add(result)
+		return table.concat(out)
 	end
 
 	local function decode(text, at)
 		local kind = text:sub(at, at)
 		if kind == '{' then
-			local value, k, v = {}
+			local value, index, k, v = {}, 1
 			at = at + 1
 			while text:sub(at, at) ~= '}' do
-				k, at = decode(text, at)
+				if text:sub(at, at) == 'k' then
+					k, at = decode(text, at + 1)
+				else
+					k = index
+					index = index + 1
+				end
 				v, at = decode(text, at)
 				if k ~= nil then value[k] = v end
 			end
 			return value, at + 1
 		elseif kind == 's' or kind == 'n' then
 			local colon = text:find(':', at, true)
-			local last = colon + tonumber(text:sub(at + 1, colon - 1))
-			local value = text:sub(colon + 1, last)
-			return kind == 'n' and tonumber(value) or value, last + 1
+			local number = tonumber(text:sub(at + 1, colon - 1))
+			if kind == 'n' then return number, colon + 1 end
+			return text:sub(colon + 1, colon + number), colon + number + 1
 		elseif kind == '' then
 			error('the receipt of this call is damaged', 0)
 		end

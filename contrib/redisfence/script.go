@@ -140,5 +140,5 @@ const luaCheck = `
 	end
 
 	local result = body()
-	redis.call('HSET', fences[1], lane, table.concat(encode(result, {call})))
+	redis.call('HSET', fences[1], lane, encode(call, result))
 	return result`

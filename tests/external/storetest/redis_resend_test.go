@@ -57,7 +57,8 @@ func TestRedisResendReturnsTheFirstResult(t *testing.T) {
 	for i, result := range []string{
 		`9007199254740991`, `-3.7`, `''`, `'\0\255 s3:{}'`, `true`, `false`, `nil`, `{}`, `{1, {'a', {}, false}, 'b'}`, `{1, nil, 3}`,
 		`redis.status_reply('FINE')`, `redis.error_reply('SOLDOUT of all')`, `{err = 'TRYAGAIN later'}`, `string.rep('x', 100000)`,
-		`cjson.decode('[1,null,3]')`,
+		`cjson.decode('[1,null,3]')`, `{[3] = 'c', [2] = 'b', [1] = 'a'}`, `{'a', [3] = 'c', [2] = {'b', k = 1}, [1.5] = 'x', ['2'] = 'y'}`,
+		`{'k', 'n1:', 'ab', 'cd', 1e15, '}'}`,
 	} {
 		want, wantErr := c.Eval(ctx, "return "+result, nil).Result()
 		got, err := r.Run(ctx, redisfence.NewScript(1, `redis.call('INCR', KEYS[1]) return `+result), 5, []string{"runs"})
@@ -65,6 +66,21 @@ func TestRedisResendReturnsTheFirstResult(t *testing.T) {
 			t.Errorf("%s: %.80v, %v; want %.80v, %v", result, got, err, want, wantErr)
 		}
 		wantValue(t, c, "runs", i+1)
+	}
+}
+
+// Redis serves nobody else while it builds a receipt. Formatting a list's indexes would take it
+// longer than all the rest, so the receipt must not have them.
+func TestRedisReceiptOfAListHasOnlyItsElements(t *testing.T) {
+	const elements, encodedElement, header = 1000, "s1:x", 100
+	c := dial(t)
+	list := redisfence.NewScript(1, `local list = {} for i = 1, tonumber(ARGV[1]) do list[i] = 'x' end return list`)
+	_, err := redisfence.New(c).Run(t.Context(), list, 5, []string{"a"}, elements)
+	must(t, err)
+	for field, value := range c.HGetAll(t.Context(), redisfence.FenceKey("a")).Val() {
+		if want := header + elements*len(encodedElement); len(value) > want {
+			t.Errorf("%s has %d bytes, want at most %d", field, len(value), want)
+		}
 	}
 }
 
