@@ -8,6 +8,7 @@ require (
 	github.com/go-redsync/redsync/v4 v4.18.1
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/godistlock/distlock v0.1.0
+	github.com/godistlock/distlock/contrib/pgxfence v0.0.0
 	github.com/godistlock/distlock/examples/recipes v0.0.0
 	github.com/hashicorp/raft v1.7.3
 	github.com/jackc/pgx/v5 v5.14.1

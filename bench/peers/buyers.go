@@ -61,17 +61,16 @@ func serveBuyers(args []string) error {
 		return fmt.Errorf("unknown sale method %q", name)
 	}
 	method := saleMethods[index]
+	open := method.openInstance
+	if method.connectPgx != nil {
+		open = method.openPgxInstance
+	}
 	var s shop
 	for i := range s.instances {
-		db, err := openPool(ctx, database)
-		if err != nil {
+		var err error
+		if s.instances[i], err = open(ctx, lockServers, database); err != nil {
 			return err
 		}
-		transact, err := method.connect(ctx, lockServers, db)
-		if err != nil {
-			return err
-		}
-		s.instances[i] = instance{db: db, sell: method.seller(transact)}
 	}
 	if err := createTables(ctx, s.instances[0].db); err != nil {
 		return err
@@ -80,6 +79,16 @@ func serveBuyers(args []string) error {
 		return err
 	}
 	return answer(func(r saleRequest) (saleResult, error) { return s.measure(ctx, r) })
+}
+
+// openInstance connects to the database and to the lock servers.
+func (m saleMethod) openInstance(ctx context.Context, lockServers []string, database string) (instance, error) {
+	db, err := openPool(ctx, database)
+	if err != nil {
+		return instance{}, err
+	}
+	transact, err := m.connect(ctx, lockServers, db)
+	return instance{db: db, sell: m.seller(transact)}, err
 }
 
 // openPool waits for the database. The pool does not spend a round trip on checking a connection.
@@ -91,10 +100,14 @@ func openPool(ctx context.Context, addr string) (*sql.DB, error) {
 	db := stdlib.OpenDB(*cfg, stdlib.OptionShouldPing(func(context.Context, stdlib.ShouldPingParams) bool { return false }))
 	db.SetMaxOpenConns(poolSize)
 	db.SetMaxIdleConns(poolSize)
+	awaitDatabase(ctx, db)
+	return db, nil
+}
+
+func awaitDatabase(ctx context.Context, db *sql.DB) {
 	for db.PingContext(ctx) != nil {
 		pause(ctx, 20*time.Millisecond)
 	}
-	return db, nil
 }
 
 func createTables(ctx context.Context, db *sql.DB) error {

@@ -57,6 +57,9 @@ func salePlan() plan {
 		{named("distlock, in memory"), named("FOR UPDATE")},
 		{named("distlock, in memory, batched"), named("distlock, in memory")},
 		{named("distlock, in memory, batched"), named("advisory lock, batched")},
+		{named("distlock, in memory, pgxfence"), named("distlock, in memory")},
+		{named("distlock, in memory, pgxfence"), named("etcd, pgx")},
+		{named("distlock, in memory, pgxfence"), named("FOR UPDATE, pgx")},
 	}}
 }
 
@@ -125,7 +128,8 @@ func (s *system) takeSaleTurn(ctx context.Context) error {
 const saleConditions = `The buyers are spread over %d application instances in one load process. Each instance has its own lock
 client and a pool of %d connections. A round trip between any two hosts takes %v. Sales under distlock and
 etcd are fenced, and release the lock in the background. The detached row is a port of the redsync row:
-both are unfenced and wait for the release. Parentheses hold the lowest and the highest round.
+both are unfenced and wait for the release. The pgx rows don't use database/sql, and send BEGIN along with
+their first statement. Parentheses hold the lowest and the highest round.
 `
 
 const orderLatencyNote = `

@@ -13,6 +13,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/examples/recipes/hotkey"
 	mutexrecipe "github.com/godistlock/distlock/examples/recipes/mutex"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
 
@@ -20,9 +21,12 @@ import (
 type saleMethod struct {
 	name        string
 	lockServers *system
-	connect     func(ctx context.Context, lockServers []string, db *sql.DB) (hotkey.Transact, error)
 	forUpdate   bool // reading the stock locks its row
 	batched     bool // orders go through hotkey.Seller
+
+	// A method has one of these, depending on its driver.
+	connect    func(ctx context.Context, lockServers []string, db *sql.DB) (hotkey.Transact, error)
+	connectPgx func(ctx context.Context, lockServers []string, pool *pgxpool.Pool) (pgxTransact, error)
 }
 
 var saleMethods = newSaleMethods(os.Args[0])
@@ -40,6 +44,9 @@ func newSaleMethods(binary string) []saleMethod {
 		{name: "advisory lock", lockServers: none, connect: underAdvisoryLock},
 		{name: "distlock, in memory, batched", lockServers: memory, connect: underDistlock, batched: true},
 		{name: "advisory lock, batched", lockServers: none, connect: underAdvisoryLock, batched: true},
+		{name: "distlock, in memory, pgxfence", lockServers: memory, connectPgx: underPgxfence},
+		{name: "etcd, pgx", lockServers: etcdSystem(binary, ""), connectPgx: underEtcdWithPgx},
+		{name: "FOR UPDATE, pgx", lockServers: none, connectPgx: withoutLockWithPgx, forUpdate: true},
 	}
 }
 
@@ -78,23 +85,35 @@ func underDetached(ctx context.Context, addrs []string, db *sql.DB) (hotkey.Tran
 	}, err
 }
 
-// underEtcd passes etcd's revision to the same guard as its fencing token. Like hotkey.Fenced, it
-// does not wait for the release.
+// underEtcd uses the same guard as underDistlock.
 func underEtcd(ctx context.Context, addrs []string, db *sql.DB) (hotkey.Transact, error) {
-	sessions, err := etcdSessions(ctx, addrs, maxCallers/instanceCount)
+	do, err := etcdDo(ctx, addrs)
 	return func(ctx context.Context, sku string, fn txFunc) error {
+		return do(ctx, sku, func(fence distlock.Fence) error {
+			return inTx(ctx, db, func(ctx context.Context, tx *sql.Tx) error {
+				if err := guard.Admit(ctx, tx, sku, fence); err != nil {
+					return err
+				}
+				return fn(ctx, tx)
+			})
+		})
+	}, err
+}
+
+type doFunc func(ctx context.Context, sku string, fn func(distlock.Fence) error) error
+
+// etcdDo returns Cluster.Do for etcd, with the revision as the fencing token. Like hotkey.Fenced, it
+// does not wait for the release.
+func etcdDo(ctx context.Context, addrs []string) (doFunc, error) {
+	sessions, err := etcdSessions(ctx, addrs, maxCallers/instanceCount)
+	return func(ctx context.Context, sku string, fn func(distlock.Fence) error) error {
 		session := <-sessions
 		m := concurrency.NewMutex(session, sku)
 		if err := m.Lock(ctx); err != nil {
 			return err
 		}
 		defer unlockInBackground(m, func() { sessions <- session })
-		return inTx(ctx, db, func(ctx context.Context, tx *sql.Tx) error {
-			if err := guard.Admit(ctx, tx, sku, distlock.Fence(m.Header().Revision)); err != nil {
-				return err
-			}
-			return fn(ctx, tx)
-		})
+		return fn(distlock.Fence(m.Header().Revision))
 	}, err
 }
 
@@ -146,26 +165,36 @@ func inTx(ctx context.Context, db *sql.DB, fn txFunc) error {
 
 type sellFunc func(ctx context.Context, sku string, order hotkey.Order) error
 
-// seller returns the function that sells one order. An unbatched sale takes three statements, as a
-// batch of the recipe does.
+// An unbatched sale takes three statements, as a batch of the recipe does: readStock and these two.
+const (
+	insertOrder = "INSERT INTO orders (sku, id, quantity) VALUES ($1, $2, $3)"
+	updateStock = "UPDATE stock SET units = $1 WHERE sku = $2"
+)
+
+func (m saleMethod) readStock() string {
+	const read = "SELECT units FROM stock WHERE sku = $1"
+	if m.forUpdate {
+		return read + " FOR UPDATE"
+	}
+	return read
+}
+
+// seller returns the function that sells one order.
 func (m saleMethod) seller(transact hotkey.Transact) sellFunc {
 	if m.batched {
 		return hotkey.NewSeller(transact).Sell
 	}
-	read := "SELECT units FROM stock WHERE sku = $1"
-	if m.forUpdate {
-		read += " FOR UPDATE"
-	}
+	read := m.readStock()
 	return func(ctx context.Context, sku string, order hotkey.Order) error {
 		return transact(ctx, sku, func(ctx context.Context, tx *sql.Tx) error {
 			var units int
 			if err := tx.QueryRowContext(ctx, read, sku).Scan(&units); err != nil {
 				return err
 			}
-			if _, err := tx.ExecContext(ctx, "INSERT INTO orders (sku, id, quantity) VALUES ($1, $2, $3)", sku, order.ID, order.Quantity); err != nil {
+			if _, err := tx.ExecContext(ctx, insertOrder, sku, order.ID, order.Quantity); err != nil {
 				return err
 			}
-			_, err := tx.ExecContext(ctx, "UPDATE stock SET units = $1 WHERE sku = $2", units-order.Quantity, sku)
+			_, err := tx.ExecContext(ctx, updateStock, units-order.Quantity, sku)
 			return err
 		})
 	}
