@@ -1,6 +1,6 @@
 # Commands that CI does not run. The CI steps are in .ci/run, and no target shares a name with one.
 # "make help" prints the comments that start with "##".
-.PHONY: help repeat sweep sweep-packages planted mutants chaos flood faults fleet recipes-all bench bench-calls bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size bench-binlog fencing-cost screenshots tidy pin tag
+.PHONY: help repeat sweep sweep-packages planted mutants chaos flood faults fleet recipes-all bench bench-calls bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size bench-binlog bench-adapters fencing-cost screenshots tidy pin tag
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -124,11 +124,17 @@ bench-size:
 bench-binlog:
 	.ci/databases mysql pair -- go -C bench run ./binlog $(BENCH)
 
+## Measure the Redis, Prometheus and OpenTelemetry adapters on small and large inputs.
+bench-adapters:
+	.ci/databases redis -- go -C tests/external test -run '^$$' -bench RedisInputs ./storetest
+	go -C contrib/distlockprom test -run '^$$' -bench . .
+	go -C contrib/distlockotel test -run '^$$' -bench . .
+
 ## Measure the cost of a guard on PostgreSQL, MariaDB, SQLite, Redis and gRPC.
 fencing-cost:
 	.ci/databases postgres mariadb -- go -C tests/external test -run '^$$' -bench Guard -benchtime 2000x ./sqltest
 	.ci/databases postgres mariadb -- go -C tests/external test -run '^$$' -bench Prune -benchtime 1x ./sqltest
-	.ci/databases redis -- go -C tests/external test -run '^$$' -bench . -benchtime 10000x ./storetest
+	.ci/databases redis -- go -C tests/external test -run '^$$' -bench RedisSet -benchtime 10000x ./storetest
 	go -C contrib/grpcfence test -run '^$$' -bench . -benchmem .
 
 ### Releases (docs/contributing/releasing.md)
