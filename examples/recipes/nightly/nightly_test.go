@@ -17,7 +17,7 @@ import (
 
 const (
 	day     = 24 * time.Hour
-	timeout = 15 * time.Minute
+	timeout = 8 * time.Minute
 )
 
 // ledger is the database that all processes share.
@@ -134,10 +134,10 @@ func takes(d time.Duration) func(context.Context) error {
 
 func TestLongRunHappensOnceWithoutAnAlert(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newService(t, takes(10*time.Minute))
-		s.wantDone(10 * time.Minute)
+		s := newService(t, takes(7*time.Minute))
+		s.wantDone(7 * time.Minute)
 		s.wantAlerts()
-		s.wantDone(2*checkInterval, s.due)
+		s.wantDone(checkInterval+time.Minute, s.due)
 		s.wantAlerts()
 		if n := len(s.started); n != 1 {
 			t.Errorf("got %d runs, want 1", n)
@@ -187,7 +187,7 @@ func TestEachNightOfALongOutageIsMadeUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newService(t, takes(timeout/2)) // together, the runs exceed the timeout
 		s.restart(2*day + time.Hour)
-		s.wantDone(checkInterval+2*timeout, s.due, s.due.Add(day), s.due.Add(2*day))
+		s.wantDone(checkInterval+timeout*3/2+time.Minute, s.due, s.due.Add(day), s.due.Add(2*day))
 		if n := len(s.started); n != 3 {
 			t.Errorf("got %d runs, want 3", n)
 		}
