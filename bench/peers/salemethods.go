@@ -102,8 +102,8 @@ func underEtcd(ctx context.Context, addrs []string, db *sql.DB) (hotkey.Transact
 
 type doFunc func(ctx context.Context, sku string, fn func(distlock.Fence) error) error
 
-// etcdDo returns Cluster.Do for etcd, with the revision as the fencing token. Like hotkey.Fenced, it
-// does not wait for the release.
+// etcdDo returns Cluster.Do for etcd, with the revision as the fencing token. Like hotkey.Fenced,
+// it does not wait for the release.
 func etcdDo(ctx context.Context, addrs []string) (doFunc, error) {
 	sessions, err := etcdSessions(ctx, addrs, maxCallers/instanceCount)
 	return func(ctx context.Context, sku string, fn func(distlock.Fence) error) error {

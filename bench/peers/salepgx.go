@@ -86,8 +86,8 @@ type rowFunc func(dest ...any) error
 
 func (f rowFunc) Scan(dest ...any) error { return f(dest...) }
 
-// openPgxInstance is openInstance for a method with connectPgx. The instance's other queries share
-// the pool of its sales.
+// openPgxInstance is openInstance for a method with connectPgx. The instance's other queries
+// share the pool of its sales.
 func (m saleMethod) openPgxInstance(ctx context.Context, lockServers []string, database string) (instance, error) {
 	cfg, err := pgxpool.ParseConfig(postgresDSN(database))
 	if err != nil {
