@@ -94,7 +94,8 @@ func (m saleMethod) openPgxInstance(ctx context.Context, lockServers []string, d
 		return instance{}, err
 	}
 	cfg.MaxConns = poolSize
-	cfg.ShouldPing = func(context.Context, pgxpool.ShouldPingParams) bool { return false } // as in openPool
+	// As in openPool, checking a connection must not cost a round trip.
+	cfg.ShouldPing = func(context.Context, pgxpool.ShouldPingParams) bool { return false }
 	pool, err := pgxpool.NewWithConfig(ctx, cfg)
 	if err != nil {
 		return instance{}, err
