@@ -3,27 +3,10 @@ package distlock_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/godistlock/distlock"
 )
-
-// joinOnDisk is like join, for the examples whose detached locks need storage.
-func joinOnDisk() (cluster *distlock.Cluster, stop func()) {
-	dir, err := os.MkdirTemp("", "locks")
-	if err != nil {
-		panic(err)
-	}
-	cluster, err = distlock.Join(distlock.Config{Bind: "127.0.0.1:0", DataDir: dir})
-	if err != nil {
-		panic(err)
-	}
-	return cluster, func() {
-		cluster.Close()
-		os.RemoveAll(dir)
-	}
-}
 
 // A request handler reserves an export, and a worker adopts it. If the worker crashes, the key
 // becomes free, so the worker must leave nothing half done. If your work can't do that, see the

@@ -33,7 +33,8 @@ type SQLWitness struct {
 	//
 	// Do not limit the pool's open connections. The witness usually needs one, but opens more to retry
 	// a hung call, and about ten for its pages. Don't set ConnMaxLifetime either, because a full
-	// server would refuse the replacement, and locks would be lost.
+	// server would refuse the replacement, and locks would be lost. Keep the default of two idle
+	// connections, because after a failover each dead one costs a heartbeat.
 	DB *sql.DB
 
 	Dialect Dialect

@@ -44,7 +44,7 @@ func (v *Facts) noRoom() {
 	v.alarm(grantedBut("the witness has no room for long detached locks and cooldowns"), Finding{
 		ID:   "witness-full",
 		Text: "A long detached lock or cooldown failed with ErrLimit, because " + v.NoRoom + ".",
-		Help: "On Kubernetes, add more pages to the Role. In a database, allow the rows GROUP.locks-N. " +
+		Help: "On Kubernetes, add more pages to the Role, or raise the quota if one is named above. In a database, allow the rows GROUP.locks-N. " +
 			"Otherwise hold fewer such locks, or set a DataDir.",
 	})
 }

@@ -17,7 +17,6 @@ type pool struct {
 var (
 	defaultPool   = pool{"default pool", func(*sql.DB) {}}
 	oneConnection = pool{"one connection", func(db *sql.DB) { db.SetMaxOpenConns(1) }}
-	idlePool      = pool{"12 idle connections", func(db *sql.DB) { db.SetMaxIdleConns(12) }}
 )
 
 // processesWith returns a function that configures processes with one new table, and a pool each.
@@ -52,7 +51,7 @@ func BenchmarkLongLocks(b *testing.B) {
 		name, variable string
 		database
 	}{{"postgres", "DISTLOCK_TEST_POSTGRES", postgres}, {"mysql", "DISTLOCK_TEST_MYSQL", mariadb}} {
-		for _, p := range []pool{defaultPool, oneConnection, idlePool} {
+		for _, p := range []pool{defaultPool, oneConnection} {
 			b.Run(s.name+"/"+p.name, func(b *testing.B) {
 				dsn := server(b, s.variable)
 				longlocks.Measure(b, func(b *testing.B) func() distlock.Config {

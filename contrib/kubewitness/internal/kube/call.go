@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptrace"
+	"strings"
 	"sync/atomic"
 )
 
@@ -92,6 +93,9 @@ func (c *call) isMissing(err error) bool {
 func (c *call) explain(err error) error {
 	var hint string
 	switch {
+	// The API server gives a quota the same status and reason as RBAC, so only the message tells.
+	case statusOf(err).Code == http.StatusForbidden && strings.Contains(err.Error(), "quota: "):
+		hint = "; check count/leases.coordination.k8s.io in that ResourceQuota: the witness needs one Lease, and one more for each page"
 	case statusOf(err).Code == http.StatusForbidden:
 		hint = "; check RBAC: the ServiceAccount needs a RoleBinding to a Role that allows " + c.rights
 	case statusOf(err).Code == http.StatusUnauthorized:
