@@ -56,6 +56,17 @@ var faults = []fault{
 	{"renewal-is-not-listed-in-full", "internal/formation/lockpages/entry.go", "return e.Armed == 0 || e.renewal > 0", "return e.Armed == 0 || e.renewal > 0 && !PLANTED"},
 	{"unknown-locks-are-ignored", "internal/formation/lockpages/restore.go", "case left > 0:", "case left > 0 && !PLANTED:"},
 	{"late-report-undoes-an-unlock", "internal/leader/restore.go", "if !isCovered && !wasUnlocked {", "if PLANTED || !isCovered && !wasUnlocked {"},
+	{"first-start-refuses-long-locks", "internal/carryover/handler.go", "h.witness.IsConfigured() && view.IsNew()",
+		"!PLANTED && h.witness.IsConfigured() && view.IsNew()"},
+	{"stored-lock-misses-its-value", "internal/formation/lockpages/callers.go", "if needsValue &&", "if !PLANTED && needsValue &&"},
+	{"lost-page-is-not-rewritten", "internal/formation/lockpages/verify.go", "if err != nil || version == p.version {",
+		"if PLANTED || err != nil || version == p.version {"},
+
+	// The store that the witness lives in
+	{"page-call-is-cancelled-early", "internal/formation/witness/pages.go", "\treplies := make(chan Reply, 1)",
+		"if PLANTED { lifetime = base.CallTimeout }; replies := make(chan Reply, 1)"},
+	{"writes-are-not-paced", "internal/formation/witness/pacer.go", "p.isEnabled = true", "p.isEnabled = !PLANTED"},
+	{"pacing-cuts-an-unlock-short", "internal/session/record.go", "isPaced = reply.IsPaced", "isPaced = reply.IsPaced && !PLANTED"},
 
 	// The table of locks
 	{"force-does-not-wait-for-the-holder", "raftfsm/revoke.go", "if r.session == noSession {", "if r.session == noSession || PLANTED {"},
@@ -274,6 +285,13 @@ var finders = map[string]string{
 	"renewal-is-not-listed-in-full":     "TestVirtualTheWitnessCoversEveryExpiry/a_renewal_without_a_write",
 	"unknown-locks-are-ignored":         "TestVirtualUnknownLocksAreWaitedOutUntilReform",
 	"late-report-undoes-an-unlock":      "TestVirtualAnUnlockDuringTheOutageIsFinal/no_witness/0s",
+	"first-start-refuses-long-locks":    "TestVirtualALongLockAtTheFirstStartWaitsForTheGracePeriod",
+	"stored-lock-misses-its-value":      "TestVirtualALockThatIsStoredBeforeItIsDetachedGetsItsValue",
+	"lost-page-is-not-rewritten":        "TestVirtualARunningClusterWritesLostPagesAgain/a_quiet_page_is_deleted",
+
+	"page-call-is-cancelled-early": "TestVirtualPagesOnAFullDatabaseCostNoOrdinaryLock/it_stalls",
+	"writes-are-not-paced":         "TestVirtualLocksInTheRecordKeepThePaceOfKubernetes",
+	"pacing-cuts-an-unlock-short":  "TestVirtualAPacedUnlockIsFinal",
 
 	"fences-follow-a-short-step":   "TestVirtualFencesIgnoreABriefJumpOfTheClock",
 	"clean-end-forgets-the-fences": "TestVirtualAWitnessRecordsACleanEnd/in_turn_false",

@@ -80,7 +80,7 @@ var breach = regexp.MustCompile(strings.Join([]string{
 	"a mark has come during a lease", "no other request explains a refusal", "the locks exceed MaxState",
 	"a watch has lost events silently", "a vote is taken although most voters do not answer", "the dead instances have missed a probe",
 	"a tick is lost unseen", "a retry is lost", "a job does not back off", "a job hangs unseen",
-	"idle dials have grown", "/livez fails with .*, want it to pass",
+	"etcd would keep", "idle dials have grown", "/livez fails with .*, want it to pass",
 }, "|"))
 
 // Breach returns the first breach that the output of a run reports, or "". A crash or a fleet that

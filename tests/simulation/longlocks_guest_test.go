@@ -112,7 +112,7 @@ func TestVirtualPagesOnAFullDatabaseCostNoOrdinaryLock(t *testing.T) {
 				}
 				load.run(c.perSecond, 25*time.Second)
 				if err := held.Err(); err != nil {
-					o.Errorf("no fault explains a lost lock: %v", err)
+					o.Errorf("the ordinary lock is lost, and no fault explains that: %v", err)
 				}
 			})
 		})
@@ -232,11 +232,12 @@ func TestVirtualAPacedUnlockIsFinal(t *testing.T) {
 			calls.Go(func() { o.Succeeds(l.Unlock(o.Until(time.Minute))) })
 		}
 		calls.Wait()
-		o.WantBetween("the last Unlock", time.Since(began), 2*time.Second, 5*time.Second)
+		took := time.Since(began)
 		o.crashAndRestart(m)
 		for _, l := range locks {
 			o.wantFree(m, l.Key())
 		}
+		o.WantBetween("the last Unlock", took, 2*time.Second, 5*time.Second)
 	})
 }
 

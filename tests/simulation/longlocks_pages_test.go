@@ -325,6 +325,9 @@ func TestVirtualARunningClusterWritesLostPagesAgain(t *testing.T) {
 				locks := o.lockMany(o.all[2], severalPages, time.Hour)
 				lose(o, store)
 				time.Sleep(world.AMoment)
+				if _, version, _ := store.Table.Load(o.T.Context(), "distlock.locks-2"); version == "" {
+					o.Fatalf("an acknowledged grant is lost: the page is still missing")
+				}
 				o.crashAndRestart(o.all...)
 				o.wantExactly(o.all[0], locks)
 			})

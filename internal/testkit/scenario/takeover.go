@@ -25,6 +25,8 @@ const (
 type DetachedRecipe struct {
 	Expiry   time.Duration // for how long a crash blocks the key
 	WorkTime time.Duration // how long the holder works; more than Expiry if the recipe renews
+	// IsStoredLater means that the witness stores the lock just after the call has returned.
+	IsStoredLater bool
 	// Do waits for the lock, calls work and unlocks.
 	Do func(ctx context.Context, cluster *distlock.Cluster, work func()) error
 }
@@ -53,6 +55,9 @@ func (r DetachedRecipe) RunTakeovers(t *testing.T) {
 			c.wantHandover()
 		},
 		"both replicas crash": func(c *contest) {
+			if r.IsStoredLater {
+				<-time.After(100 * time.Millisecond)
+			}
 			c.Kill(holder)
 			c.Start(rival)
 			c.contend()
