@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/inflight"
 	"github.com/godistlock/distlock/internal/memoryguard"
 )
 
@@ -54,7 +55,10 @@ func NewGuard() Guard { return &memoryGuard{fences: memoryguard.New(guardMemory)
 
 const guardMemory = 64 << 20 // bytes
 
-type memoryGuard struct{ fences *memoryguard.Guard }
+type memoryGuard struct {
+	inflight.Tracker // shared by every RequireFence that uses this guard
+	fences           *memoryguard.Guard
+}
 
 func (g *memoryGuard) Admit(ctx context.Context, key string, fence Fence) error {
 	if err := checkAdmit(ctx, key, fence); err != nil {
@@ -91,11 +95,14 @@ type FenceStore interface {
 
 // StoredGuard returns a Guard backed by s. It is safe only if Raise is atomic across all processes
 // that share the store. Admit blocks on Raise and wraps its error.
-func StoredGuard(s FenceStore) Guard { return storedGuard{s} }
+func StoredGuard(s FenceStore) Guard { return &storedGuard{store: s} }
 
-type storedGuard struct{ store FenceStore }
+type storedGuard struct {
+	inflight.Tracker // shared by every RequireFence that uses this guard
+	store            FenceStore
+}
 
-func (g storedGuard) Admit(ctx context.Context, key string, fence Fence) error {
+func (g *storedGuard) Admit(ctx context.Context, key string, fence Fence) error {
 	if err := checkAdmit(ctx, key, fence); err != nil {
 		return err
 	}

@@ -3,11 +3,11 @@ package distlock
 import (
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strconv"
 	"strings"
-	"time"
+
+	"github.com/godistlock/distlock/internal/inflight"
 )
 
 // FenceHeader is the HTTP request header that carries a fencing token, as a plain decimal number.
@@ -31,22 +31,38 @@ func FenceOf(r *http.Request) (fence Fence, ok bool, err error) {
 }
 
 // RequireFence returns a handler that calls next if g admits the fencing token in the request's
-// FenceHeader. Otherwise it responds with 428 (missing token), 400 (malformed token or invalid
-// key), 412 (stale token) or 503 with Retry-After (g failed). Wrap every handler that a holder
-// reads from or writes to, and follow the rules of [Guard].
+// FenceHeader. Within this process, it first cancels the key's handlers with older tokens, and waits
+// until they have returned. A write to a store outside this process can still land after its handler
+// has returned, so that store needs its own check of the token from [FenceOf].
+//
+// It rejects a request with 428 (missing token), 400 (malformed token or invalid key), 412 (stale
+// token) or 503 with Retry-After (g failed, or an older handler still runs after 10 seconds). Wrap
+// every handler that a holder reads from or writes to, and follow the rules of [Guard].
 //
 // The key function returns the key a request accesses, such as r.PathValue("sku"), and must not
 // trust any other client data. If key is nil, the decoded URL path is used, which is only safe if
 // each resource has one path. For requests that access multiple keys, call [FenceOf] and
-// Guard.Admit yourself.
+// Guard.Admit yourself, which neither cancels nor waits.
 //
-// A client can be paused mid-request, so RequireFence checks again at most once a second while next
+// Requests with the same token run concurrently. Routes wait for each other's handlers if they share
+// a guard from NewGuard or StoredGuard. With your own Guard, wrap all routes in one RequireFence.
+// Finish every write before next returns, and put http.TimeoutHandler outside RequireFence, because
+// it returns while its handler still runs.
+//
+// A cancelled handler's context has a cause that matches ErrStaleFence. The handler may have stopped
+// halfway, so its response is aborted, unless reading the body gave it that error. If it waits for a
+// paused client, it is interrupted, [where the connection allows it].
+//
+// A newer token may reach g elsewhere, so RequireFence checks again at most once a second while next
 // reads the body, and at its end. If the token has gone stale, Read returns an error matching
 // ErrStaleFence. Always read the entire body, and check for errors, before you write:
 //   - For JSON, use io.ReadAll and json.Unmarshal, because a decoder stops short.
 //   - For forms, check ParseForm, and ParseMultipartForm for uploads, because FormValue swallows
 //     errors. Over 10 MiB, put http.MaxBytesHandler inside RequireFence.
+//
+// [where the connection allows it]: https://github.com/godistlock/distlock/blob/main/docs/fencing.md#rare-cases
 func RequireFence(g Guard, key func(*http.Request) string, next http.Handler) http.Handler {
+	tracker := inflight.TrackerOf(g)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fence, ok, err := FenceOf(r)
 		switch {
@@ -57,74 +73,33 @@ func RequireFence(g Guard, key func(*http.Request) string, next http.Handler) ht
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		touched := r.URL.Path
+		request := &fencedRequest{w: w, guard: g, key: r.URL.Path, fence: fence}
 		if key != nil {
-			touched = key(r)
+			request.key = key(r)
 		}
-		switch err := g.Admit(r.Context(), touched, fence); {
-		case err == nil:
-			if r.Body != nil && r.Body != http.NoBody {
-				r = r.WithContext(r.Context()) // a copy
-				admit := func() error { return g.Admit(r.Context(), touched, fence) }
-				r.Body = &fencedBody{ReadCloser: r.Body, admit: admit, length: r.ContentLength, checked: time.Now()}
-				defer removeUploads(r)
-			}
-			next.ServeHTTP(w, r)
-		case errors.Is(err, ErrStaleFence):
-			http.Error(w, err.Error(), http.StatusPreconditionFailed)
-		case errors.Is(err, ErrInvalid), errors.Is(err, ErrLimit):
-			http.Error(w, err.Error(), http.StatusBadRequest)
-		default:
-			w.Header().Set("Retry-After", "1")
-			// The cause may contain internal details, so don't send it to the client.
-			http.Error(w, "the fence could not be checked", http.StatusServiceUnavailable)
+		if err := request.serve(tracker, r, next); err != nil {
+			refuseRequest(w, err)
+			return
 		}
+		request.abortIfCancelled()
 	})
 }
 
-// removeUploads deletes a multipart form's temporary files. The server only does that for the
-// original request, not for our copy.
-func removeUploads(r *http.Request) {
-	if r.MultipartForm != nil {
-		_ = r.MultipartForm.RemoveAll()
+// refuseRequest responds to a request whose handler was not called because of err.
+func refuseRequest(w http.ResponseWriter, err error) {
+	switch {
+	case errors.Is(err, ErrStaleFence):
+		http.Error(w, err.Error(), http.StatusPreconditionFailed)
+	case errors.Is(err, ErrInvalid), errors.Is(err, ErrLimit):
+		http.Error(w, err.Error(), http.StatusBadRequest)
+	case errors.Is(err, inflight.ErrStillRunning):
+		w.Header().Set("Retry-After", "1")
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	default:
+		w.Header().Set("Retry-After", "1")
+		// The cause may contain internal details, so don't send it to the client.
+		http.Error(w, "the fence could not be checked", http.StatusServiceUnavailable)
 	}
-}
-
-// recheckInterval is the minimum time between token checks while a body is being read, because each
-// check may cost a round trip. RequireFence documents this value.
-const recheckInterval = time.Second
-
-// fencedBody is a request body that rechecks the fencing token at the end of the body, and whenever
-// recheckInterval has passed. Any Read may be the last one before the handler writes, so the check
-// runs before the data is returned.
-type fencedBody struct {
-	io.ReadCloser
-	admit   func() error
-	length  int64     // the Content-Length, or -1 if unknown
-	read    int64     // bytes read so far
-	checked time.Time // when the last check finished
-	ended   bool      // the end-of-body check ran, and nothing was read since
-	err     error     // the error of the first check that failed
-}
-
-func (b *fencedBody) Read(p []byte) (int, error) {
-	if b.err != nil {
-		return 0, b.err
-	}
-	n, err := b.ReadCloser.Read(p)
-	b.read += int64(n)
-	b.ended = b.ended && n == 0
-	// A handler that has read Content-Length bytes may never read on to io.EOF.
-	atEnd := errors.Is(err, io.EOF) || n > 0 && b.read == b.length
-	if atEnd && !b.ended || time.Since(b.checked) >= recheckInterval {
-		b.err = b.admit()
-		if b.err != nil {
-			return 0, b.err
-		}
-		b.checked = time.Now()
-		b.ended = b.ended || atEnd
-	}
-	return n, err
 }
 
 // FenceTransport is an http.RoundTripper that sets FenceHeader from the request's context (see

@@ -212,7 +212,16 @@ func TestRequireFenceRejectsAPausedHolder(t *testing.T) {
 
 		newer.finish(counterGet(fence+1), http.StatusOK)
 		steps := []func(){
-			func() { old.finish(rest, http.StatusPreconditionFailed) },
+			func() {
+				if sent != inBody {
+					old.finish(rest, http.StatusPreconditionFailed)
+					return
+				}
+				// The newer holder has interrupted the upload, so the server has responded and hung up.
+				old.finish("", http.StatusPreconditionFailed)
+				old.conn.Close()
+				old = dialRawHTTP(t, server)
+			},
 			func() {
 				want += 2
 				head, body := counterPut(random, fence+1, want)

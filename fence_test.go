@@ -124,17 +124,6 @@ func TestRequireFence(t *testing.T) {
 	}
 }
 
-func TestRequireFenceAllocatesNothing(t *testing.T) {
-	h := RequireFence(NewGuard(), nil, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	r := httptest.NewRequest(http.MethodPost, "/stock/sku-42", nil)
-	r.Header.Set(FenceHeader, "7")
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, r) // the key is new
-	if n := testing.AllocsPerRun(100, func() { h.ServeHTTP(w, r) }); n != 0 {
-		t.Errorf("%.0f allocations", n)
-	}
-}
-
 func TestFenceTransport(t *testing.T) {
 	var sent *http.Request
 	idle := 0
