@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/inflight"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -45,7 +46,8 @@ var (
 	errMissing   = refusal(missing, "a fence is required in "+FenceKey)
 	errUnchecked = refusal(unchecked, "the fence could not be checked")
 
-	errInterrupted = refusal(kind{codes.Internal, ReasonUnchecked, nil}, "the fence could not be checked in the middle of the stream")
+	errStillRunning = refusal(unchecked, inflight.ErrStillRunning.Error())
+	errInterrupted  = refusal(kind{codes.Internal, ReasonUnchecked, nil}, "the fence could not be checked in the middle of the stream")
 )
 
 func refusal(k kind, message string) error {

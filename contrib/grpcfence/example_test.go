@@ -46,7 +46,7 @@ func Example() {
 		return grpcfence.Error(err)
 	}
 
-	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0"}) // in production, set Peers
+	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Expect: 1}) // in production, set Peers
 	if err != nil {
 		panic(err)
 	}

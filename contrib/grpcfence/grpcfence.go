@@ -19,13 +19,13 @@
 // A stream can outlive its lock, so the server rechecks the token on every incoming message and at
 // EOF. It does not roll back earlier messages or check outgoing ones. With StoredGuard, each check
 // is a call to the store. Don't hold a mutex or transaction across Recv, or a paused client will
-// block newer holders. For all-or-nothing writes, receive until io.EOF before writing anything.
+// block other keys and processes. For all-or-nothing writes, receive until io.EOF before you write.
 //
 // If you call Admit yourself, don't return its Unavailable error once you have written something,
 // because the client may replay the stream.
 //
-// A handler can also stall between the check and its write, so pass the token from FenceOf on to
-// the database.
+// A newer call only waits for the older handlers in its own process, so pass the token from FenceOf
+// on to the database.
 package grpcfence
 
 import (

@@ -3,12 +3,12 @@ package grpcfence
 import (
 	"context"
 	"errors"
-	"io"
 	"strings"
-	"sync/atomic"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/inflight"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
@@ -20,7 +20,12 @@ import (
 // must not be modified, or nil for client-streaming and bidirectional calls.
 type Key func(ctx context.Context, method string, req any) string
 
-// RequireFence returns server interceptors that accept a call only if g admits its fencing token:
+// RequireFence returns server interceptors that accept a call only if g admits its fencing token.
+// Within this process, they first cancel the key's handlers with older tokens, and wait until those
+// have returned. A write to a store outside this process can still land after its handler has
+// returned, so that store needs its own check of the token from FenceOf.
+//
+// When a call is checked depends on its kind:
 //
 //   - Unary calls are checked before the handler runs.
 //   - So are server-streaming calls, because generated code receives the request first. With a
@@ -37,16 +42,24 @@ type Key func(ctx context.Context, method string, req any) string
 //   - InvalidArgument: the token is malformed or appears more than once, or the key is invalid.
 //   - Aborted: the token is stale (gRPC defines this code for "sequencer check failures"). The
 //     client must reacquire the lock and restart its work.
-//   - Unavailable: g failed, and the client may retry. Once a stream has delivered a message to the
-//     handler, the code is Internal instead, because a retry would redeliver it.
+//   - Unavailable: g failed, or an older handler still runs after 10 seconds. The client may retry.
+//     Once a stream has delivered a message to the handler, the code is Internal instead, because a
+//     retry would redeliver it.
 //
-// As with distlock.RequireFence, an earlier handler may still be running when a newer call is
-// admitted. RequireFence panics if g or key is nil.
+// A cancelled handler's context has a cause that matches distlock.ErrStaleFence. Its client gets
+// Aborted if the handler fails because of that or streams its response, so the work may be partly
+// done. A stream is ended immediately if its handler is receiving, and otherwise after a second.
+//
+// Calls with the same token run concurrently. Interceptors and distlock.RequireFence handlers wait
+// for each other if they share a guard from distlock.NewGuard or distlock.StoredGuard. With your own
+// Guard, only the two interceptors that one call returns do.
+//
+// RequireFence panics if g or key is nil.
 func RequireFence(g distlock.Guard, key Key, opts ...Option) (grpc.UnaryServerInterceptor, grpc.StreamServerInterceptor) {
 	if g == nil || key == nil {
 		panic("grpcfence: RequireFence needs a guard and a key") // fail at startup, not on a call
 	}
-	s := &server{guard: g, key: key, free: make(map[string]bool)}
+	s := &server{guard: g, tracker: inflight.TrackerOf(g), key: key, free: make(map[string]bool)}
 	for _, o := range opts {
 		o(s)
 	}
@@ -66,11 +79,12 @@ func Except(methods ...string) Option {
 	}
 }
 
-// server is the immutable state that both interceptors share.
+// server is the state that both interceptors share.
 type server struct {
-	guard distlock.Guard
-	key   Key
-	free  map[string]bool // methods and services that don't require a token
+	guard   distlock.Guard
+	tracker *inflight.Tracker
+	key     Key
+	free    map[string]bool // methods and services that don't require a token
 }
 
 func (s *server) isFree(method string) bool {
@@ -85,25 +99,36 @@ func (s *server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	if err != nil {
 		return nil, err
 	}
-	if err := admit(ctx, s.guard, s.key(ctx, info.FullMethod, req), fence); err != nil {
+	key := s.key(ctx, info.FullMethod, req)
+	var request inflight.Request
+	ctx = request.Init(ctx, unaryConnection{})
+	defer request.Leave()
+	if err := s.enter(ctx, &request, key, fence); err != nil {
 		return nil, err
 	}
-	return handle(ctx, req)
+	reply, err := handle(ctx, req)
+	return reply, explainCancellation(&request, err)
 }
+
+// unaryConnection has nothing to interrupt, because a unary handler never waits for its client.
+type unaryConnection struct{}
+
+func (unaryConnection) StopReceiving() {}
+func (unaryConnection) Disconnect()    {}
 
 func (s *server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 	if s.isFree(info.FullMethod) {
 		return handle(srv, ss)
 	}
-	ctx := ss.Context()
-	fence, err := require(ctx)
+	fence, err := require(ss.Context())
 	if err != nil {
 		return err
 	}
 	guarded := &guardedStream{ServerStream: ss, server: s, method: info.FullMethod, fence: fence}
+	guarded.ctx = guarded.request.Init(ss.Context(), guarded)
+	defer guarded.leave()
 	if info.IsClientStream {
-		guarded.key, guarded.keyKnown = s.key(ctx, info.FullMethod, nil), true
-		if err := admit(ctx, s.guard, guarded.key, fence); err != nil {
+		if err := guarded.enter(nil); err != nil {
 			return err
 		}
 	}
@@ -111,43 +136,30 @@ func (s *server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	if refused := guarded.refused.Load(); refused != nil { // overrides the handler's result
 		return *refused
 	}
-	return err
+	// A cancelled handler may return nil, which would tell the client that it has all messages.
+	if overtaken := guarded.request.Overtaken(); overtaken != nil && info.IsServerStream {
+		return refusal(stale, overtaken.Error())
+	}
+	return explainCancellation(&guarded.request, err)
 }
 
-// guardedStream rechecks the fencing token before delivering each message to the handler.
-type guardedStream struct {
-	grpc.ServerStream
-	server    *server
-	method    string
-	fence     distlock.Fence
-	key       string // only RecvMsg uses key, keyKnown and delivered, never concurrently
-	keyKnown  bool
-	delivered bool // the handler has received a message
-	refused   atomic.Pointer[error]
+// enter blocks until the request's handler may run, or returns the status error that rejects it.
+func (s *server) enter(ctx context.Context, request *inflight.Request, key string, fence distlock.Fence) error {
+	admit := func() error { return s.guard.Admit(ctx, key, fence) }
+	return statusOf(ctx, request.Enter(s.tracker, key, uint64(fence), admit))
 }
 
-// RecvMsg implements grpc.ServerStream.
-func (s *guardedStream) RecvMsg(m any) error {
-	if refused := s.refused.Load(); refused != nil {
-		return *refused
-	}
-	end := s.ServerStream.RecvMsg(m)
-	if end != nil && (!errors.Is(end, io.EOF) || !s.keyKnown) {
-		return end
-	}
-	if !s.keyKnown {
-		s.key, s.keyKnown = s.server.key(s.Context(), s.method, m), true
-	}
-	if err := admit(s.Context(), s.server.guard, s.key, s.fence); err != nil {
-		if s.delivered && status.Code(err) == unchecked.code {
-			err = errInterrupted
-		}
-		refused := err // a copy, so that err does not escape to the heap for admitted messages
-		s.refused.Store(&refused)
+// explainCancellation replaces a handler's error with the rejection of its token, if the handler
+// failed because a newer token cancelled it.
+func explainCancellation(request *inflight.Request, err error) error {
+	overtaken := request.Overtaken()
+	if overtaken == nil {
 		return err
 	}
-	s.delivered = true
-	return end
+	if errors.Is(err, context.Canceled) || errors.Is(err, overtaken) || status.Code(err) == codes.Canceled {
+		return refusal(stale, overtaken.Error())
+	}
+	return err
 }
 
 // FenceOf returns an incoming call's fencing token and reports whether FenceKey is present. The
@@ -166,12 +178,13 @@ func FenceOf(ctx context.Context) (fence distlock.Fence, ok bool, err error) {
 
 // Admit returns nil if g admits the call's fencing token for key, or else a status error for the
 // handler to return. Use it in handlers that access multiple keys or don't know the key up front.
+// Unlike RequireFence, it neither cancels older handlers nor waits for them.
 func Admit(ctx context.Context, g distlock.Guard, key string) error {
 	fence, err := require(ctx)
 	if err != nil {
 		return err
 	}
-	return admit(ctx, g, key, fence)
+	return statusOf(ctx, g.Admit(ctx, key, fence))
 }
 
 func require(ctx context.Context) (distlock.Fence, error) {
@@ -185,14 +198,17 @@ func require(ctx context.Context) (distlock.Fence, error) {
 	return fence, nil
 }
 
-func admit(ctx context.Context, g distlock.Guard, key string, fence distlock.Fence) error {
-	switch err := g.Admit(ctx, key, fence); {
+// statusOf converts the result of checking a token to a status error, or nil.
+func statusOf(ctx context.Context, err error) error {
+	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, distlock.ErrStaleFence):
 		return refusal(stale, err.Error())
 	case errors.Is(err, distlock.ErrInvalid), errors.Is(err, distlock.ErrLimit):
 		return refusal(malformed, err.Error())
+	case errors.Is(err, inflight.ErrStillRunning):
+		return errStillRunning
 	case ctx.Err() != nil:
 		return status.FromContextError(ctx.Err()).Err()
 	default:

@@ -14,7 +14,7 @@ import (
 // The fence travels from Do to a guarded handler. After a newer holder's call, the older holder is
 // rejected.
 func TestFenceTravels(t *testing.T) {
-	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0"})
+	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Expect: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
