@@ -67,7 +67,7 @@ func withFence(ctx context.Context) context.Context {
 	if !ok {
 		return ctx
 	}
-	if sent, _ := metadata.FromOutgoingContext(ctx); len(sent.Get(FenceKey)) > 0 {
+	if len(metadata.ValueFromOutgoingContext(ctx, FenceKey)) > 0 {
 		return ctx
 	}
 	return metadata.AppendToOutgoingContext(ctx, FenceKey, strconv.FormatUint(uint64(fence), 10))
