@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -34,6 +35,8 @@ var (
 	assignment = regexp.MustCompile(`(DISTLOCK_|\s[A-Z]+_?)[A-Z_]+=`)
 	// curlyQuotes matches the quotes of a word processor or a chat, which no launcher removes.
 	curlyQuotes = regexp.MustCompile(`^[“”„‘’‚«»]|[“”‘’«»]$`)
+	// plainGroup matches an acceptable group name. Many scripts need combining marks to write a letter.
+	plainGroup = regexp.MustCompile(`^[\pL\p{Nd}]\pM*([._:/@-]*[\pL\p{Nd}]\pM*)*$`)
 
 	// unexpanded matches a shell, Kubernetes or Windows variable.
 	unexpanded = regexp.MustCompile(`\$[({A-Za-z_]|%[A-Za-z_]\w+%`)
@@ -70,12 +73,13 @@ func ValueMistake(value string) string {
 	return ""
 }
 
-// StrayPunctuation detects a name that has kept a part of its line's syntax.
-func StrayPunctuation(name string) string {
-	if strings.HasPrefix(name, "=") || strings.HasSuffix(name, ";") || strings.HasSuffix(name, ",") {
-		return "begins with = or ends with a separator"
+// GroupMistake detects a group name that has kept a part of its line's syntax, or has lost a part
+// to an unset variable. Either would name a second cluster, so only plain names pass.
+func GroupMistake(name string) string {
+	if plainGroup.MatchString(name) {
+		return ""
 	}
-	return ""
+	return cmp.Or(ValueMistake(name), "may only have letters and digits, with ._:/@- between them, so look for an unset variable or a stray character")
 }
 
 // SecretMistake is like ValueMistake, but for secrets, which may legitimately contain any
