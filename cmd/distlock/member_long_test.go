@@ -14,7 +14,7 @@ import (
 
 func TestLongRejectedRunFailsSoon(t *testing.T) {
 	for setting, want := range map[string]string{
-		"DISTLOCK_GROUP=other": "Group", "DISTLOCK_SECRET=" + strings.Repeat("x", 32): "Secret", "DISTLOCK_SECRET=": "Secret",
+		"DISTLOCK_GROUP=other": "Group", "DISTLOCK_SECRET=" + strings.Repeat("Qz7m", 8): "Secret", "DISTLOCK_SECRET=": "Secret",
 	} {
 		// The name becomes part of a path.
 		t.Run(strings.TrimPrefix(setting, "DISTLOCK_"), func(t *testing.T) {

@@ -177,7 +177,7 @@ func TestInvalidConfigIsRejected(t *testing.T) {
 		{Config{MaxPending: -1}, []string{"Config.MaxPending", "-1", "between 1 and 262144"}},
 		{Config{MaxPending: 262_145}, []string{"Config.MaxPending", "262145", "between 1 and 262144"}},
 		{Config{Secret: "too short"}, []string{"Config.Secret", "9 characters", "at least 32"}},
-		{Config{Secrets: []string{strings.Repeat("x", 32), ""}}, []string{"Config.Secrets[1]", "0 characters", "at least 32"}},
+		{Config{Secrets: []string{strings.Repeat("Qz7m", 8), ""}}, []string{"Config.Secrets[1]", "0 characters", "at least 32"}},
 	} {
 		_, err := c.cfg.resolve(t.Context(), office)
 		fixture.WantError(t, fmt.Sprintf("%+v", c.cfg), err, base.ErrInvalid, c.phrases...)

@@ -52,6 +52,8 @@ var (
 	secretPath = regexp.MustCompile(`^(/[a-z]{3,}/|[.~]/|\.\./|file:|[A-Z]:\\)[\w./\\ -]+$|^/?[a-z0-9_.-]+(/[a-z0-9_.-]+)+$`)
 	// reference matches the address of a secret in a store, which a platform should have resolved.
 	reference = regexp.MustCompile(`^([a-z][a-z0-9+-]+://|vault:|arn:aws|<path:|@Microsoft\.\w+\(|projects/[^/]+/secrets/)`)
+	// encrypted matches a value that SOPS, eyaml or Jasypt has encrypted.
+	encrypted = regexp.MustCompile(`^ENC[\[(]`)
 	// sample matches the secret in an example file.
 	sample = regexp.MustCompile(`(?i)(^|[^a-z])((change|replace)[ _-]?(me|this|with)|your[ _-](\w+[ _-])?(secret|password))`)
 )
@@ -109,10 +111,20 @@ func publicSecret(secret string) string {
 		return "looks like a path, but only DISTLOCK_SECRET_FILE reads a file"
 	case reference.MatchString(text):
 		return "is a reference to a secret store that was not resolved"
-	case placeholder.MatchString(text), sample.MatchString(text):
+	case encrypted.MatchString(text):
+		return "is still encrypted"
+	case placeholder.MatchString(text), sample.MatchString(text), isFiller(text):
 		return isPlaceholder
 	}
 	return ""
+}
+
+// isFiller reports whether secret reaches its length by repeating one character, as zeros do in
+// hex, in base64 or as a UUID.
+func isFiller(secret string) bool {
+	digits := strings.TrimPrefix(secret, "0x")
+	first, _ := utf8.DecodeRuneInString(digits)
+	return utf8.RuneCountInString(secret) >= MinSecret && strings.Trim(digits, string(first)+"-=") == ""
 }
 
 // withoutComment returns the part of value that precedes a comment.

@@ -249,6 +249,13 @@ func TestPublicTextIsNoSecret(t *testing.T) {
 		"CHANGEME_CHANGEME_CHANGEME_CHANGEME":                                     "placeholder",
 		"replace with the output of openssl rand":                                 "placeholder",
 		"your-secret-here-at-least-32-characters":                                 "placeholder",
+		strings.Repeat("0", 64):                                                   "placeholder",
+		strings.Repeat("x", 32):                                                   "placeholder",
+		strings.Repeat("A", 43) + "=":                                             "placeholder", // zeros in base64
+		"0x" + strings.Repeat("0", 64):                                            "placeholder",
+		"00000000-0000-0000-0000-000000000000":                                    "placeholder",
+		"ENC[AES256_GCM,data:c2hvcA==,iv:bm9uY2U=,tag:dGFn,type:str]":             "encrypted",
+		"ENC(c2hvcCBzaG9wIHNob3Agc2hvcCBzaG9wIHNob3A=)":                           "encrypted",
 		"${SHOP_LOCK_CLUSTER_SECRET_PRODUCTION} # from the vault":                 "variable",
 		"todo # fill in the output of openssl rand":                               "comment",
 	} {

@@ -268,7 +268,7 @@ func TestVirtualAdviceNamesAddressesOfALongListSoon(t *testing.T) {
 
 func TestVirtualAdviceForAnotherSecret(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
-		w.Add(3, func(m *world.Member) { m.Config.Insecure, m.Config.Secret = false, strings.Repeat("s", 32) })
+		w.Add(3, func(m *world.Member) { m.Config.Insecure, m.Config.Secret = false, strings.Repeat("Qz7m", 8) })
 		w.Members[2].Config.Secret += "\n"
 		callStartOn(w.Members...)
 		time.Sleep(5 * time.Second)

@@ -20,7 +20,7 @@ const startDeadline = 15 * time.Second
 func replacements(w witnessed, n int) (old *world.Member, fresh []*world.Member) {
 	all := w.pods(1+n, world.DefaultSessionTTL, func(m *world.Member) {
 		m.Config.Peers, m.Config.Expect, m.Config.JoinTimeout = nil, 0, 0
-		m.Config.Insecure, m.Config.Secret = false, strings.Repeat("a", 32)
+		m.Config.Insecure, m.Config.Secret = false, strings.Repeat("Qz7m", 8)
 	})
 	w.run(time.Minute, all[0])
 	return all[0], all[1:]
@@ -74,7 +74,7 @@ func TestVirtualJoinWaitsForATakeoverWithinItsDeadline(t *testing.T) {
 func TestVirtualJoinFailsBesideAClusterThatItCannotReach(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		_, fresh := replacements(w, 2)
-		fresh[0].Config.Secret = strings.Repeat("b", 32)
+		fresh[0].Config.Secret = strings.Repeat("Kp2w", 8)
 		w.Net.Isolate(fresh[1].IP)
 		for _, m := range fresh {
 			err := m.Join(w.Until(startDeadline))
