@@ -125,7 +125,7 @@ func TestConfigJoinsTheCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distlocktest.New(t, 1, func(_ int, c *distlock.Config) {
 			c.Group = "shop"
-			c.Secret = strings.Repeat("s", 32)
+			c.Secret = strings.Repeat("Qz7m", 8)
 			c.Logger = nil
 		})
 		c.Cut(0)
