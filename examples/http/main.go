@@ -107,7 +107,7 @@ func run(order func(distlock.Locker) http.Handler) {
 	mux := http.NewServeMux()
 	mux.Handle("POST /order", order(locker))
 	for _, probe := range []string{"/startupz", "/livez", "/readyz"} {
-		mux.Handle("GET "+probe, withoutReason(locker.Handler()))
+		mux.Handle(probe, withoutReason(locker.Handler()))
 	}
 	health := &http.Server{Handler: locker.Handler()}
 	shop := &http.Server{Addr: *web, Handler: mux}
