@@ -22,7 +22,7 @@ import (
 
 // join starts a single-process cluster for the examples. A real cluster sets Peers.
 func join() *distlock.Cluster {
-	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0"})
+	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Expect: 1})
 	if err != nil {
 		panic(err)
 	}
@@ -54,7 +54,7 @@ func must(lock *distlock.Lock, err error) *distlock.Lock {
 }
 
 func ExampleStart() {
-	cluster, err := distlock.Start(distlock.Config{Bind: "127.0.0.1:0"}) // a real cluster sets Peers
+	cluster, err := distlock.Start(distlock.Config{Bind: "127.0.0.1:0", Expect: 1}) // a real cluster sets Peers
 	if err != nil {
 		panic(err)
 	}

@@ -219,7 +219,7 @@ func TestDefaultsRefuseOtherOptions(t *testing.T) {
 		"Shared": distlock.Shared(), "Limit": distlock.Limit(2), "Detached": distlock.Detached(time.Hour), "nil": nil,
 		"Cooldown": distlock.Cooldown(time.Second), "Value": distlock.Value([]byte("v")), "Wait 0s": distlock.Wait(0),
 	} {
-		_, err := distlock.Start(distlock.Config{Bind: "127.0.0.1:0", Defaults: []distlock.LockOption{option}})
+		_, err := distlock.Start(distlock.Config{Bind: "127.0.0.1:0", Expect: 1, Defaults: []distlock.LockOption{option}})
 		wantErr(t, err, distlock.ErrInvalid)
 		wantPhrase(t, err, "Config.Defaults", true)
 		wantPhrase(t, err, phrase, true)

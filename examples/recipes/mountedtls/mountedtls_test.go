@@ -160,7 +160,7 @@ func TestAFailureIsCachedForOnlyASecond(t *testing.T) {
 }
 
 func TestMissingFilesAreNamedAtStart(t *testing.T) {
-	_, err := distlock.Start(distlock.Config{Bind: "127.0.0.1:0", TLS: Config(t.TempDir())})
+	_, err := distlock.Start(distlock.Config{Bind: "127.0.0.1:0", Expect: 1, TLS: Config(t.TempDir())})
 	recipetest.WantErr(t, err, distlock.ErrInvalid)
 	if !strings.Contains(err.Error(), "ca.crt") {
 		t.Errorf("Start() = %v, want it to name ca.crt", err)
