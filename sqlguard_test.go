@@ -291,7 +291,7 @@ func TestStaleIfNone(t *testing.T) {
 
 func TestTxValidatesArguments(t *testing.T) {
 	ctx := t.Context()
-	c, err := Join(Config{Bind: "127.0.0.1:0"})
+	c, err := Join(Config{Bind: "127.0.0.1:0", Expect: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -320,7 +320,7 @@ func TestTxValidatesArguments(t *testing.T) {
 
 func TestTxAfterLeaveNamesTheRemedy(t *testing.T) {
 	ctx := t.Context()
-	c, err := Join(Config{Bind: "127.0.0.1:0"})
+	c, err := Join(Config{Bind: "127.0.0.1:0", Expect: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -336,7 +336,7 @@ func TestTxAfterLeaveNamesTheRemedy(t *testing.T) {
 }
 
 func TestTxAfterAFailureNamesTheFailure(t *testing.T) {
-	c, err := Join(Config{Bind: "127.0.0.1:0"})
+	c, err := Join(Config{Bind: "127.0.0.1:0", Expect: 1})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 func TestLongCommandsOperateACluster(t *testing.T) {
-	cluster, err := distlock.Join(distlock.Config{Name: "shop-1", Bind: "127.0.0.1:0", OpenDashboard: true, Operator: func(r *http.Request) (string, error) {
+	cluster, err := distlock.Join(distlock.Config{Name: "shop-1", Bind: "127.0.0.1:0", Expect: 1, OpenDashboard: true, Operator: func(r *http.Request) (string, error) {
 		if name, _, ok := r.BasicAuth(); ok {
 			return name, nil
 		}

@@ -30,7 +30,7 @@ func TestLongRejectedRunFailsSoon(t *testing.T) {
 
 // join starts another cluster of one process, and returns its address.
 func (m *machine) join(cfg distlock.Config) string {
-	cfg.Bind = "127.0.0.1:0"
+	cfg.Bind, cfg.Expect = "127.0.0.1:0", 1
 	c, err := distlock.Join(cfg)
 	must(m.T, err)
 	m.Cleanup(func() { c.Close() })

@@ -89,10 +89,7 @@ func run(order func(distlock.Locker) http.Handler) {
 	if *peers != "" {
 		cfg.Peers = []string{*peers}
 	}
-	// A loopback Bind lets a process run alone, so a shop that has lost its settings must not get one.
-	if len(cfg.Peers) > 0 || cfg.Expect == 1 {
-		cfg.Bind = cmp.Or(cfg.Bind, defaultBind)
-	}
+	cfg.Bind = cmp.Or(cfg.Bind, defaultBind)
 
 	signalled, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(signalled, stop) // a second signal exits immediately

@@ -181,7 +181,7 @@ func TestFenceIsAdmittedBeforeTheRead(t *testing.T) {
 			if err := b.create(ctx, db); err != nil {
 				t.Fatal(err)
 			}
-			cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0"})
+			cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Expect: 1})
 			if err != nil {
 				t.Fatal(err)
 			}

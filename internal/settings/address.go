@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/transport/discovery"
@@ -90,21 +89,10 @@ func (s *Settings) checkNotAlone(errs *Errors, given Config) {
 	case len(given.Peers) > 0 && given.Expect == 0:
 		errs.Invalid("Config.Peers[0]", strconv.Quote(given.Peers[0]), "all entries are empty, possibly from an unset variable, so each process "+
 			"would form its own cluster; list the peers, or set Expect to 1 to run alone")
-	case !namesLoopback(given.Bind):
+	default:
 		errs.Invalid("Config.Peers", "[]", "with no peers and no witness, every replica could grant the same locks; "+
 			"set Peers (DISTLOCK_PEERS), Discover or Witness, or set Expect to 1 (DISTLOCK_EXPECT=1) if only one process ever runs")
 	}
-}
-
-// namesLoopback reports whether addr is explicitly on loopback. A host name that resolves to
-// loopback doesn't count, because Debian and Ubuntu map every machine's name to 127.0.1.1.
-func namesLoopback(addr string) bool {
-	host, network, _, err := splitOwn(discovery.Trim(addr))
-	if err != nil {
-		return false
-	}
-	ip, _ := netip.ParseAddr(host)
-	return strings.EqualFold(host, "localhost") || discovery.Loopback(cmp.Or(ip, network.Addr()))
 }
 
 // isLoopbackHere reports whether the host in Advertise is a name that resolves only to loopback on

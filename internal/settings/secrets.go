@@ -101,7 +101,7 @@ func (s *Settings) protectPort(errs *Errors, ip netip.Addr) {
 		errs.Invalid("Config.Bind", given, "other machines can reach it and connections are not authenticated; "+
 			"set Secret or TLS, or set Insecure if you trust everything on the network with every lock; "+
 			"for a single-process test, set Bind to 127.0.0.1:0 and Expect to 1, but replicas would then each grant the same locks")
-	case s.seeksOthers(), s.Expect > 1:
+	case s.seeksOthers():
 		errs.Invalid("Config.Bind", given, "every user of this machine can reach it and connections are not authenticated; "+
 			"set Secret (DISTLOCK_SECRET) in every process of the cluster, or Insecure (DISTLOCK_INSECURE=true) if you trust those users with every lock; "+
 			"a running cluster can get Insecure in a rolling update, but a Secret only with all processes stopped")

@@ -61,8 +61,8 @@ func TestRunningAloneMustBeExplicit(t *testing.T) {
 		"a name that resolves to loopback": {Config{Bind: "loop.internal:7950"}, false},
 		"Expect 1":                         {Config{Expect: 1}, true},
 		"a Bind and Expect 1":              {Config{Bind: ":7950", Insecure: true, Expect: 1}, true},
-		"a loopback address":               {Config{Bind: ` "127.0.0.1:0"`}, true},
-		"localhost and Expect 3":           {Config{Bind: "localhost:0", Expect: 3, Insecure: true}, true},
+		"a loopback address":               {Config{Bind: "127.0.0.1:0"}, false},
+		"localhost and Expect 3":           {Config{Bind: "localhost:0", Expect: 3, Insecure: true}, false},
 		"Discover":                         {Config{Discover: nobodyYet, Insecure: true}, true},
 		"a witness":                        {Config{Witness: anyWitness{}, Group: "shop", Insecure: true}, true},
 	} {
@@ -210,7 +210,7 @@ func TestWitnessRequiresAGroup(t *testing.T) {
 
 func TestLoopbackAdmitsNobodyByDefault(t *testing.T) {
 	var keys []string
-	for _, c := range []Config{{Expect: 1}, {Expect: 1}, {Bind: "127.0.0.1:0"}, {Bind: "[::1]:0", Peers: []string{""}, Expect: 1}} {
+	for _, c := range []Config{{Expect: 1}, {Expect: 1}, {Bind: "127.0.0.1:0", Expect: 1}, {Bind: "[::1]:0", Peers: []string{""}, Expect: 1}} {
 		s, err := c.resolve(t.Context(), office)
 		if err != nil || s.Credentials == nil {
 			t.Fatalf("%v: got error %v, want nil and a secret", c, err)
@@ -222,7 +222,7 @@ func TestLoopbackAdmitsNobodyByDefault(t *testing.T) {
 		keys = append(keys, key)
 	}
 	for _, c := range []Config{
-		{Peers: []string{"127.0.0.1:7951"}}, {Discover: nobodyYet, Expect: 1}, {Witness: anyWitness{}, Group: "shop", Expect: 1}, {Bind: "127.0.0.1:0", Expect: 3},
+		{Peers: []string{"127.0.0.1:7951"}}, {Discover: nobodyYet, Expect: 1}, {Witness: anyWitness{}, Group: "shop", Expect: 1},
 	} {
 		_, err := c.resolve(t.Context(), office)
 		fixture.WantError(t, fmt.Sprint(c), err, base.ErrInvalid, "DISTLOCK_SECRET", "DISTLOCK_INSECURE", "rolling update")

@@ -71,7 +71,7 @@ func fillCgroup() error {
 	if err := enterCgroup(); err != nil {
 		return err
 	}
-	c, err := testhook.Join(context.Background(), distlock.Config{Bind: "127.0.0.1:0"}, withLongLocks(0))
+	c, err := testhook.Join(context.Background(), distlock.Config{Bind: "127.0.0.1:0", Expect: 1}, withLongLocks(0))
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ func testOneProcessIsQuick(t *testing.T) {
 	var took []time.Duration
 	for range runs {
 		began := time.Now()
-		c, err := tryJoin(t, distlock.Config{Bind: freePorts(t, 1)[0]})
+		c, err := tryJoin(t, distlock.Config{Bind: freePorts(t, 1)[0], Expect: 1})
 		if err != nil {
 			t.Fatal(err)
 		}

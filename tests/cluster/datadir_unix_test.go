@@ -24,7 +24,7 @@ func testAccessToTheDataDir(t *testing.T) {
 		if err := os.Chmod(dir, mode); err != nil {
 			t.Fatal(err)
 		}
-		c, err := tryJoin(t, distlock.Config{Bind: freePorts(t, 1)[0], DataDir: dir, Logger: log.Logger()})
+		c, err := tryJoin(t, distlock.Config{Bind: freePorts(t, 1)[0], Expect: 1, DataDir: dir, Logger: log.Logger()})
 		if err == nil {
 			c.Close()
 		}

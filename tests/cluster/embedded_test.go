@@ -66,7 +66,7 @@ func TestStoreThatFailsAtItsKthWrite(t *testing.T) {
 			runVirtual(t, fmt.Sprintf("write %d late %v", k, late), func(t *testing.T) {
 				ctx := testContext(t, 30*time.Second)
 				d := &testhook.Disk{FailAt: k, Late: late}
-				c, err := joinIn(t, distlock.Config{Bind: freePorts(t, 1)[0], Logger: testLogger(t)}, d.Under(testhook.Machine()))
+				c, err := joinIn(t, distlock.Config{Bind: freePorts(t, 1)[0], Expect: 1, Logger: testLogger(t)}, d.Under(testhook.Machine()))
 				if err != nil {
 					fixture.WantError(t, "Join", err, testhook.ErrDisk, "check", "start")
 					return
@@ -179,7 +179,7 @@ func TestPanicWhileApplying(t *testing.T) {
 	for k := 1; k <= 8; k++ {
 		runVirtual(t, fmt.Sprintf("entry %d", k), func(t *testing.T) {
 			ctx := testContext(t, 30*time.Second)
-			cfg := distlock.Config{Bind: freePorts(t, 1)[0], Logger: testLogger(t)}
+			cfg := distlock.Config{Bind: freePorts(t, 1)[0], Expect: 1, Logger: testLogger(t)}
 			applied := 0 // used only by the applying goroutine
 			c, err := joinIn(t, cfg, hooked(node.Hooks{Applied: func(*raftfsm.Result) {
 				if applied++; applied == k {
@@ -319,7 +319,7 @@ func TestJoinCutShortLeavesNothing(t *testing.T) {
 	t.Parallel()
 	leavesNothing(t, func(scope *leakScope) {
 		for i := range 30 {
-			cfg := distlock.Config{Bind: freePorts(t, 1)[0], DataDir: filepath.Join(t.TempDir(), "d")}
+			cfg := distlock.Config{Bind: freePorts(t, 1)[0], Expect: 1, DataDir: filepath.Join(t.TempDir(), "d")}
 			scope.add(cfg)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*2*time.Millisecond)
 			c, err := distlock.JoinContext(ctx, patient(cfg))
@@ -343,7 +343,7 @@ func testSeveralClustersInOneProcess(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	var all []*distlock.Cluster
 	for i := range 4 {
-		cfg := distlock.Config{Bind: freePorts(t, 1)[0], Group: fmt.Sprintf("g%d", i), Name: "same"}
+		cfg := distlock.Config{Bind: freePorts(t, 1)[0], Expect: 1, Group: fmt.Sprintf("g%d", i), Name: "same"}
 		c, err := tryJoin(t, cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -385,7 +385,7 @@ func TestGoroutinesAreLabelled(t *testing.T) {
 	var c *distlock.Cluster
 	pprof.Do(t.Context(), pprof.Labels("caller", "mine"), func(context.Context) {
 		var err error
-		if c, err = tryJoin(t, distlock.Config{Group: "labelled", Bind: "127.0.0.1:0"}); err != nil {
+		if c, err = tryJoin(t, distlock.Config{Group: "labelled", Bind: "127.0.0.1:0", Expect: 1}); err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()

@@ -57,7 +57,7 @@ func tree(t *testing.T, dir string) string {
 func usedDir(t *testing.T, group string, env testhook.Environment) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "used")
-	c, err := joinIn(t, distlock.Config{Bind: freePorts(t, 1)[0], DataDir: dir, Group: group, Name: "m"}, env)
+	c, err := joinIn(t, distlock.Config{Bind: freePorts(t, 1)[0], Expect: 1, DataDir: dir, Group: group, Name: "m"}, env)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +137,7 @@ func TestFailedJoin(t *testing.T) {
 		{
 			name: "a name that is taken",
 			setup: func(t *testing.T, cfg *distlock.Config, _ *testhook.Environment) {
-				other, err := tryJoin(t, distlock.Config{Name: cfg.Name, Bind: freePorts(t, 1)[0], Insecure: true, SessionTTL: 2 * fixture.MinSessionTTL})
+				other, err := tryJoin(t, distlock.Config{Name: cfg.Name, Bind: freePorts(t, 1)[0], Expect: 1, Insecure: true, SessionTTL: 2 * fixture.MinSessionTTL})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -225,7 +225,7 @@ func TestFailedJoin(t *testing.T) {
 			name: "DataDir in use",
 			setup: func(t *testing.T, cfg *distlock.Config, _ *testhook.Environment) {
 				cfg.DataDir = t.TempDir()
-				other, err := tryJoin(t, distlock.Config{Bind: freePorts(t, 1)[0], DataDir: cfg.DataDir})
+				other, err := tryJoin(t, distlock.Config{Bind: freePorts(t, 1)[0], Expect: 1, DataDir: cfg.DataDir})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -21,7 +21,7 @@ import (
 func TestMaxPending(t *testing.T) { virtual(t, testMaxPending) }
 
 func testMaxPending(t *testing.T) {
-	c, err := tryJoin(t, distlock.Config{Bind: freePorts(t, 1)[0], MaxPending: 2})
+	c, err := tryJoin(t, distlock.Config{Bind: freePorts(t, 1)[0], Expect: 1, MaxPending: 2})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,7 +29,7 @@ func pair(t *testing.T, opts ...func(int, *distlock.Config)) (ctx context.Contex
 // alone starts a cluster of one member.
 func alone(t *testing.T, env testhook.Environment) (context.Context, *distlock.Cluster) {
 	t.Helper()
-	c, err := joinIn(t, distlock.Config{Bind: freePorts(t, 1)[0], Logger: testLogger(t)}, env)
+	c, err := joinIn(t, distlock.Config{Bind: freePorts(t, 1)[0], Expect: 1, Logger: testLogger(t)}, env)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -548,7 +548,7 @@ func TestJoinContextBoundsTheJoiningOnly(t *testing.T) {
 func testJoinContextBoundsTheJoiningOnly(t *testing.T) {
 	const ttl = fixture.MinSessionTTL
 	joining, cancel := context.WithCancel(t.Context())
-	cfg := distlock.Config{Bind: freePorts(t, 1)[0], SessionTTL: ttl}
+	cfg := distlock.Config{Bind: freePorts(t, 1)[0], Expect: 1, SessionTTL: ttl}
 	c, err := joinUntil(t, joining, cfg, testhook.Machine())
 	if err != nil {
 		t.Fatal(err)

@@ -42,6 +42,9 @@ func TestFailedJoinsHideTheSecret(t *testing.T) {
 		if c.Bind == "" {
 			c.Bind = "127.0.0.1:0"
 		}
+		if c.Expect == 0 {
+			c.Expect = 1
+		}
 		cluster, err := distlock.Join(c)
 		if err == nil {
 			cluster.Close()

@@ -26,7 +26,7 @@ const signalCase = "DISTLOCK_TEST_CASE"
 func signalChild() error {
 	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
 	defer cancel()
-	c, err := distlock.Join(patient(distlock.Config{Bind: "127.0.0.1:0"}))
+	c, err := distlock.Join(patient(distlock.Config{Bind: "127.0.0.1:0", Expect: 1}))
 	if err != nil {
 		return err
 	}

@@ -42,7 +42,6 @@ func TestProcessThatRunsAloneSaysSo(t *testing.T) {
 		witness distlock.Witness
 		help    string // "" if the process is green
 	}{
-		"by default":                 {0, nil, "Set Peers or Discover"},
 		"on purpose":                 {1, nil, ""},
 		"with a witness":             {0, distlocktest.NewWitness(), "Set Bind, Group and Secret"},
 		"on purpose, with a witness": {1, distlocktest.NewWitness(), ""},

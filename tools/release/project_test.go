@@ -21,7 +21,7 @@ import (
 %s)
 
 func main() {
-	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0"})
+	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Expect: 1})
 	if err != nil {
 		panic(err)
 	}

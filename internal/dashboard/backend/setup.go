@@ -57,8 +57,8 @@ func (r *recorder) watchSetup(now time.Time) {
 // mayHaveRisks reports whether the deployment is worth checking for risks. It returns false for
 // test clusters.
 //
-// On loopback, the only risk is a process that is running alone by mistake, because it started
-// without its environment variables.
+// On loopback, the only risk is a process that is running alone by mistake, because it has a
+// witness but started without its environment variables.
 func (r *recorder) mayHaveRisks() bool {
 	aloneByMistake := r.hasNoPeers() && !r.cfg.Setup.MeantAlone
 	return !r.cfg.Hooks.NoSetupWarnings && (!r.isOnLoopback() || aloneByMistake)

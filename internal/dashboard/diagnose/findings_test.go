@@ -312,7 +312,7 @@ func TestRedMeansUnavailableOrUnsafe(t *testing.T) {
 		"another cluster's record":      {func(v *Facts) { v.Witness.OtherCluster = []string{"a"} }, Bad},
 		"an unlisted voter":             {func(v *Facts) { v.Setup = &Setup{Voters: 3, Unlisted: []string{"a"}} }, Bad},
 		"Expect is too low":             {func(v *Facts) { v.Setup = &Setup{Voters: 3, FoundsAlone: true} }, Bad},
-		"alone by mistake":              {func(v *Facts) { v.Setup = &Setup{NoPeers: true, Loopback: true} }, Bad},
+		"alone by mistake":              {func(v *Facts) { v.Setup = &Setup{NoPeers: true, Loopback: true, Witness: true} }, Bad},
 	} {
 		v := Facts{Overview: Overview{At: now, Proven: true, SessionTTL: 10, Voters: Voters{All: 3, Answering: 3, Needed: 2}}, WantedVoters: 3}
 		c.change(&v)

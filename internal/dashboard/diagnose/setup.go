@@ -62,18 +62,15 @@ func (s *Setup) Risks() (all []Finding) {
 		add("expect", "Expect is 1, but several processes may vote. One that DNS or Discover lists before the others could start a second cluster.",
 			"Set Expect to at least 2, provided that you always start that many processes. Otherwise, use a witness.")
 	}
-	const ownCluster = " Each such process is a cluster of its own, so two of them can hold the same key."
 	switch {
 	case !s.RunsAlone():
 	case s.Witness:
 		add("no-peers", "This process has a witness, but is listening on loopback and running alone. "+
 			"If it was started without its service's settings, it can hold the same key as a process in that service.",
 			"Set Bind, Group and Secret to match the other processes. For a single process, set Expect to 1.")
-	case s.Loopback:
-		add("no-peers", "This process has no peers and is running alone."+ownCluster,
-			"Set Peers or Discover, and Bind if there are several machines. For a single process, set Expect to 1.")
 	default:
-		add("no-peers", "Other machines can reach this process, but it has no peers and is running alone."+ownCluster,
+		add("no-peers", "Other machines can reach this process, but it has no peers and is running alone. "+
+			"Each such process is a cluster of its own, so two of them can hold the same key.",
 			"Set Peers or Discover. For a single process, bind to 127.0.0.1 and set Expect to 1.")
 	}
 	if len(s.Misdirected) > 0 {

@@ -17,7 +17,7 @@ import (
 // cluster returns a cluster of one process.
 func cluster(t *testing.T) *distlock.Cluster {
 	t.Helper()
-	c, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0"})
+	c, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Expect: 1})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,7 +31,7 @@ func main() {
 func run() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	cluster, err := distlock.JoinContext(ctx, distlock.Config{Bind: "127.0.0.1:0"})
+	cluster, err := distlock.JoinContext(ctx, distlock.Config{Bind: "127.0.0.1:0", Expect: 1})
 	if err != nil {
 		return err
 	}
