@@ -203,7 +203,7 @@ func TestLongRunReportsItsOwnFailures(t *testing.T) {
 	m.run("k", "true").ends(exitSettings, "DISTLOCK_PEERS")
 	// Alone, the client must not become a cluster, whatever Expect says.
 	m.env = append(service, "DISTLOCK_GROUP=other", "DISTLOCK_EXPECT=1", "DISTLOCK_JOIN_TIMEOUT=7s")
-	m.run("-n", "k", "true").ends(exitSettings, "set the same Group")
+	m.run("-n", "k", "true").ends(exitSettings, "has the Group")
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer silent.Close()

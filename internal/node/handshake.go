@@ -124,8 +124,7 @@ func (n *Node) admit(h wire.Hello) wire.Welcome {
 	case h.Version != wire.ProtocolVersion:
 		return refuse(wire.RefusedVersion, "this process speaks another version of the protocol")
 	case h.Group != n.Config.Group:
-		return refuse(wire.RefusedGroup, fmt.Sprintf("%q has the Group %q and %q has %q: set the same Group on all processes in a cluster",
-			n.Config.Name, n.Config.Group, h.Name, h.Group))
+		return refuse(wire.RefusedGroup, fmt.Sprintf("%q has the Group %q and %q has %q", n.Config.Name, n.Config.Group, h.Name, h.Group))
 	case isCall && h.Cluster != id.Cluster && n.Formation.EndedClusters.HasEnded(h.Cluster):
 		return refuse(wire.RefusedClusterEnded, "that cluster has lost most of its voters and was forgotten")
 	case !h.Target.IsZero() && h.Target != id.Server:

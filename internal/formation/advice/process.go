@@ -88,10 +88,11 @@ func (p Process) missingAddresses(rejected bool) string {
 	roll := p.Roll
 	obstacle := p.Roll.Blocker()
 	tooFew := p.seesTooFew()
-	if rejected && !roll.HasOtherSecret() && obstacle == rules.UnaccountedAddresses {
+	explainsRejection := roll.HasOtherSecret() || len(roll.InOtherGroups()) > 0
+	if rejected && !explainsRejection && obstacle == rules.UnaccountedAddresses {
 		obstacle = rules.NoBlocker // don't suggest Reform while running processes reject us
 	}
-	rejected = rejected || roll.HasOtherSecret()
+	rejected = rejected || explainsRejection
 	blocked := obstacle != rules.NoBlocker
 	missing := slices.DeleteFunc(roll.Missing(), func(e rules.Entry) bool {
 		namedInObstacle := blocked && e.State != rules.Closed

@@ -20,6 +20,7 @@ const Unnamed = "every missing process"
 var outcomes = map[rules.Outcome]string{
 	rules.NotYet:         "no answer yet",
 	rules.OtherSecret:    "it has a different Secret or certificate",
+	rules.OtherGroup:     "it has a different Group",
 	rules.OtherProgram:   "another program answers on this port",
 	rules.Hangs:          "connects but does not answer: paused, overloaded or another program",
 	rules.Disconnects:    "closes the connection: overloaded, a proxy or another program",
@@ -97,6 +98,11 @@ func accountFor(r rules.Roll, waited time.Duration) string {
 			remedy += "; also make the addresses reachable, or " + unlist
 		}
 		return remedy
+	// Don't suggest a common Group, which would merge two services. Waiting won't change this answer, so
+	// offer Reform immediately.
+	case len(r.InOtherGroups()) > 0:
+		return "if this service has been renamed, restore its Group, because two groups grant the same locks; " +
+			"otherwise remove the addresses from Peers or Discover, or confirm with Reform that this service doesn't run there"
 	case waited < suggestReformAfter:
 		return "make them reachable, or " + unlist
 	}

@@ -47,6 +47,7 @@ type Gate struct {
 
 	resolving     atomic.Bool     // a split-brain resolution is in progress
 	splitBrainLog base.LogLimiter // rate-limits split-brain messages per foreign cluster
+	otherGroupLog base.LogLimiter // rate-limits the warning about listed processes of other groups
 }
 
 // New returns the Gate of a process that has no cluster yet.
@@ -204,7 +205,20 @@ func (l *leadership) callRoll(ctx context.Context) rules.Roll {
 	roll := l.rollCall.Call(ctx, limit, connected)
 	l.reportListed(roll)
 	l.foreignPeers.NoteRoll(roll, connected)
+	if l.granting {
+		l.warnOfOtherGroups(roll)
+	}
 	return roll
+}
+
+// warnOfOtherGroups reports the listed processes of other groups while they still do no harm, so
+// that the operator doesn't first learn of them in an outage.
+func (gr *Gate) warnOfOtherGroups(roll rules.Roll) {
+	if addrs := roll.InOtherGroups(); len(addrs) > 0 && gr.otherGroupLog.Allow(time.Now()) {
+		gr.Config.Logger.Warn("a listed process has a different Group, and would block a new cluster, as after a full restart: "+
+			"if it belongs to this service, restore its Group; otherwise remove its address from Peers or Discover",
+			"addr", advice.Names(addrs))
+	}
 }
 
 // reportListed tells the membership planner which processes the roll call found at seed addresses,

@@ -17,13 +17,13 @@ type AddressState uint8
 // running at the address undetected.
 const (
 	// Present means that a process responded, and that it belongs to this cluster, a terminated
-	// cluster, no cluster or a different Group.
+	// cluster or no cluster. After a clean shutdown, a process of a different Group counts too.
 	Present AddressState = iota
 	Foreign              // a process in another cluster of this group
 	Closed               // the connection was refused, so no process has the port
 	Pending              // the first probe is still running
 	Off                  // the machine is unreachable
-	Unclear              // the connection or the lookup gave no usable result
+	Unclear              // no usable result, or a process that may be ours under another Group
 )
 
 // Entry is a roll call's result for one address.
@@ -158,8 +158,13 @@ func (r Roll) Missing() []Entry {
 }
 
 // Misdirected returns the addresses at which the responder spoke a different protocol.
-func (r Roll) Misdirected() (addrs []string) {
-	for _, e := range r.filter(func(e Entry) bool { return e.Answer.Outcome == OtherProgram }) {
+func (r Roll) Misdirected() []string { return r.addrsWith(OtherProgram) }
+
+// InOtherGroups returns the addresses at which the responder has our secret and a different Group.
+func (r Roll) InOtherGroups() []string { return r.addrsWith(OtherGroup) }
+
+func (r Roll) addrsWith(outcome Outcome) (addrs []string) {
+	for _, e := range r.filter(func(e Entry) bool { return e.Answer.Outcome == outcome }) {
 		addrs = append(addrs, e.Addr)
 	}
 	return addrs

@@ -110,8 +110,12 @@ func (c RollCall) stateAt(a Address) AddressState {
 			return Foreign
 		}
 		return Present
+	// The responder has our secret and is in our list, so it may be this service under another name. A
+	// takeover doesn't wait for it, because the record shows that our name is an established one.
 	case OtherGroup:
-		return Present
+		if c.AfterShutdown {
+			return Present
+		}
 	case NothingListens:
 		return Closed
 	case NotYet:

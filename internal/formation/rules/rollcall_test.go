@@ -29,7 +29,7 @@ func TestEvaluateAnAddress(t *testing.T) {
 		{"silence", own, silent, Gossip{}, false, Off, false, true},
 		{"a closed port", own, ProbeResult{Outcome: NothingListens}, Gossip{}, false, Closed, false, true},
 		{"another secret", own, ProbeResult{Outcome: OtherSecret}, Gossip{}, false, Unclear, false, true},
-		{"another group", own, ProbeResult{Outcome: OtherGroup, Welcome: wire.Welcome{Cluster: other}}, Gossip{}, false, Present, false, true},
+		{"another group", own, ProbeResult{Outcome: OtherGroup, Welcome: wire.Welcome{Cluster: other}}, Gossip{}, false, Unclear, false, true},
 		{"a free process", own, in(none), Gossip{}, false, Present, false, true},
 		{"another cluster (ANSWERS_PASS)", own, in(other), Gossip{}, false, Foreign, true, true},
 		{"also before it opens (ONLY_OPEN_BLOCKS)", own, in(other), gossip(other, false), false, Foreign, true, true},
@@ -111,6 +111,22 @@ func TestEvaluateAFirstStart(t *testing.T) {
 		r, _ := RollCall{Instance: self, HasWitness: true, HasList: true, AfterShutdown: !c.isFirst, Addresses: c.addresses}.Evaluate()
 		if r.EmptyList != c.empty {
 			t.Errorf("%s: got %+v", name, r)
+		}
+	}
+}
+
+func TestAnotherGroupOnlyBlocksANewCluster(t *testing.T) {
+	for _, afterShutdown := range []bool{false, true} {
+		other := ProbeResult{Outcome: OtherGroup}
+		roll, _ := RollCall{
+			Instance: wire.UUID{1}, Voters: 3, Fresh: true, HasWitness: true, AfterShutdown: afterShutdown,
+			Addresses: []Address{{Addr: "a", Listed: true, Answer: other}, {Addr: "b", Listed: true, Answer: other}},
+		}.Evaluate()
+		if got := roll.Passed(); got != afterShutdown {
+			t.Errorf("after a shutdown: %t: Passed() = %t, want %t", afterShutdown, got, afterShutdown)
+		}
+		if got := roll.InOtherGroups(); len(got) != 2 {
+			t.Errorf("InOtherGroups() = %v, want both addresses", got)
 		}
 	}
 }
