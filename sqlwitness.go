@@ -63,7 +63,8 @@ func (w SQLWitness) TableSQL() (string, error) {
 
 // Load implements [Witness]. It blocks until the database responds or the driver notices that ctx
 // is done. The error matches ErrInvalid if a field of w is invalid, group is longer than 64 bytes,
-// or the group's row is in another schema.
+// or the group's row is in another schema. It also does if the row is missing and the table has no
+// unique key on group_name.
 func (w SQLWitness) Load(ctx context.Context, group string) (record []byte, version string, err error) {
 	table, err := w.table()
 	if err != nil {

@@ -94,14 +94,7 @@ func (t Table) convertKeySQL() string {
 
 // mysqlDefect describes the server's or the table's first defect, or returns "" if there is none.
 func (t Table) mysqlDefect(ctx context.Context, tx Querier) (string, error) {
-	// NewTable has validated the names, so they are safe in string literals.
-	schemaPrefix, table := t.splitName()
-	schema := "DATABASE()"
-	if schemaPrefix != "" {
-		schema = "'" + strings.Trim(schemaPrefix, "`.") + "'"
-	}
-	query := "SELECT VERSION() LIKE '%TiDB%', EXISTS (SELECT 1 FROM information_schema.TABLES" +
-		" WHERE TABLE_SCHEMA = " + schema + " AND TABLE_NAME = '" + strings.Trim(table, "`") + "'" +
+	query := "SELECT VERSION() LIKE '%TiDB%', EXISTS (SELECT 1 FROM information_schema.TABLES WHERE " + t.inMySQLCatalog() +
 		" AND ENGINE IN (SELECT ENGINE FROM information_schema.ENGINES WHERE TRANSACTIONS = 'NO'))"
 	var isTiDB, lacksTransactions bool
 	switch err := tx.QueryRowContext(ctx, query).Scan(&isTiDB, &lacksTransactions); {
@@ -115,4 +108,15 @@ func (t Table) mysqlDefect(ctx context.Context, tx Querier) (string, error) {
 			"run: ALTER TABLE " + t.name + " ENGINE=InnoDB", nil
 	}
 	return "", nil
+}
+
+// inMySQLCatalog returns the condition that selects the table in information_schema. NewTable has
+// validated the names, so they are safe in string literals.
+func (t Table) inMySQLCatalog() string {
+	schemaPrefix, table := t.splitName()
+	schema := "DATABASE()"
+	if schemaPrefix != "" {
+		schema = "'" + strings.Trim(schemaPrefix, "`.") + "'"
+	}
+	return "TABLE_SCHEMA = " + schema + " AND TABLE_NAME = '" + strings.Trim(table, "`") + "'"
 }
