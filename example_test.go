@@ -54,7 +54,8 @@ func must(lock *distlock.Lock, err error) *distlock.Lock {
 }
 
 func ExampleStart() {
-	cluster, err := distlock.Start(distlock.Config{Bind: "127.0.0.1:0", Expect: 1}) // a real cluster sets Peers
+	// A real cluster sets Peers instead of Expect.
+	cluster, err := distlock.Start(distlock.Config{Bind: "127.0.0.1:0", Expect: 1})
 	if err != nil {
 		panic(err)
 	}
