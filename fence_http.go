@@ -31,9 +31,9 @@ func FenceOf(r *http.Request) (fence Fence, ok bool, err error) {
 }
 
 // RequireFence returns a handler that calls next if g admits the fencing token in the request's
-// FenceHeader. Within this process, it first cancels the key's handlers with older tokens, and waits
-// until they have returned. A write to a store outside this process can still land after its handler
-// has returned, so that store needs its own check of the token from [FenceOf].
+// FenceHeader. Within this process, it first cancels the key's handlers with older tokens, and
+// waits until they have returned. A write to a store outside this process can still land after its
+// handler has returned, so that store needs its own check of the token from [FenceOf].
 //
 // It rejects a request with 428 (missing token), 400 (malformed token or invalid key), 412 (stale
 // token) or 503 with Retry-After (g failed, or an older handler still runs after 10 seconds). Wrap
@@ -44,23 +44,23 @@ func FenceOf(r *http.Request) (fence Fence, ok bool, err error) {
 // each resource has one path. For requests that access multiple keys, call [FenceOf] and
 // Guard.Admit yourself, which neither cancels nor waits.
 //
-// Requests with the same token run concurrently. Routes wait for each other's handlers if they share
-// a guard from NewGuard or StoredGuard. With your own Guard, wrap all routes in one RequireFence.
-// Finish every write before next returns, and put http.TimeoutHandler outside RequireFence, because
-// it returns while its handler still runs.
+// Requests with the same token run concurrently. Routes wait for each other's handlers if they
+// share a guard from NewGuard or StoredGuard. With your own Guard, wrap all routes in one
+// RequireFence. Finish every write before next returns, and put http.TimeoutHandler outside
+// RequireFence, because it returns while its handler still runs.
 //
-// A cancelled handler's context has a cause that matches ErrStaleFence. The handler may have stopped
-// halfway, so its response is aborted, unless reading the body gave it that error. If it waits for a
-// paused client, it is interrupted, [where the connection allows it].
+// A cancelled handler's context has a cause that matches ErrStaleFence. The handler may have
+// stopped halfway, so its response is aborted, unless reading the body gave it that error. If it
+// waits for a paused client, it is interrupted, except in [rare cases].
 //
-// A newer token may reach g elsewhere, so RequireFence checks again at most once a second while next
-// reads the body, and at its end. If the token has gone stale, Read returns an error matching
+// A newer token may reach g elsewhere, so RequireFence checks again at most once a second while
+// next reads the body, and at its end. If the token has gone stale, Read returns an error matching
 // ErrStaleFence. Always read the entire body, and check for errors, before you write:
 //   - For JSON, use io.ReadAll and json.Unmarshal, because a decoder stops short.
 //   - For forms, check ParseForm, and ParseMultipartForm for uploads, because FormValue swallows
 //     errors. Over 10 MiB, put http.MaxBytesHandler inside RequireFence.
 //
-// [where the connection allows it]: https://github.com/godistlock/distlock/blob/main/docs/fencing.md#rare-cases
+// [rare cases]: https://github.com/godistlock/distlock/blob/main/docs/fencing.md#rare-cases
 func RequireFence(g Guard, key func(*http.Request) string, next http.Handler) http.Handler {
 	tracker := inflight.TrackerOf(g)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

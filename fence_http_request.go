@@ -67,8 +67,8 @@ func (f *fencedRequest) Disconnect() {
 }
 
 // abortIfCancelled keeps a cancelled handler's response from passing for a success. Handlers take a
-// cancelled context to mean that the client has gone, and just return, which would send 200 or end a
-// stream cleanly. One that got an error from the body knows that it has to respond.
+// cancelled context to mean that the client has gone, and just return, which would send 200 or end
+// a stream cleanly. One that got an error from the body knows that it has to respond.
 func (f *fencedRequest) abortIfCancelled() {
 	if f.Overtaken() == nil || f.body.hasFailed.Load() {
 		return
@@ -85,7 +85,8 @@ func failWrites(w http.ResponseWriter) error {
 
 // failReads makes the current and all later reads of w's request fail.
 func failReads(w http.ResponseWriter) {
-	// After a failed read, net/http cancels the context of every later request on an HTTP/1 connection.
+	// After a failed read, net/http cancels the context of every later request on an HTTP/1
+	// connection.
 	closeAfterReply(w)
 	_ = http.NewResponseController(w).SetReadDeadline(time.Unix(1, 0)) // see Disconnect
 }

@@ -22,8 +22,8 @@ type silent struct {
 func (s silent) Context() context.Context { return s.ctx }
 func (s silent) RecvMsg(any) error        { return nil }
 
-// An admitted call allocates metadata's copy of the token, two objects for its context, and one each
-// to track the call and its key. So does a stream, whose messages allocate nothing.
+// An admitted call allocates metadata's copy of the token, two objects for its context, and one
+// each to track the call and its key. So does a stream, whose messages allocate nothing.
 func TestAllocations(t *testing.T) {
 	unary, stream := RequireFence(distlock.NewGuard(), keyOf)
 	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(FenceKey, "7"))
@@ -59,8 +59,8 @@ func TestAllocations(t *testing.T) {
 // sizes are the lengths of a small and a large message.
 var sizes = map[string]int{"small": 8, "large": 1 << 20}
 
-// compare runs a benchmark over an in-memory connection, with RequireFence and with interceptors that
-// do nothing, for each size of message.
+// compare runs a benchmark over an in-memory connection, with RequireFence and with interceptors
+// that do nothing, for each size of message.
 func compare(b *testing.B, run func(ctx context.Context, b *testing.B, conn *grpc.ClientConn, message *text)) {
 	ctx := metadata.AppendToOutgoingContext(b.Context(), FenceKey, "1795400835142333")
 	for _, size := range []string{"small", "large"} {

@@ -46,7 +46,8 @@ func Example() {
 		return grpcfence.Error(err)
 	}
 
-	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Expect: 1}) // in production, set Peers
+	// In production, set Peers instead of Expect.
+	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Expect: 1})
 	if err != nil {
 		panic(err)
 	}

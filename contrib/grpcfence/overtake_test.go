@@ -17,7 +17,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// serveOld serves the test service behind g. Calls with the token 1 go to the given handlers instead.
+// serveOld serves the test service behind g. Calls with the token 1 go to the given handlers
+// instead.
 func serveOld(t *testing.T, g distlock.Guard, service *stock, oldUnary grpc.UnaryHandler, oldStream grpc.StreamHandler) *grpc.ClientConn {
 	isOld := func(ctx context.Context) bool {
 		fence, _, _ := FenceOf(ctx)
@@ -84,11 +85,12 @@ func TestHTTPAndGRPCShareAGuardsHandlers(t *testing.T) {
 	})
 }
 
-// The older client opens a stream, sends one message, and is paused.
+// The older client opens a stream, sends one message, and is paused. Its handler repeats next
+// until that fails, and hides the error.
 func TestAPausedClientsStreamIsInterrupted(t *testing.T) {
 	for name, c := range map[string]struct {
 		stream int
-		next   func(grpc.ServerStream) error // the handler repeats this until it fails, and hides the error
+		next   func(grpc.ServerStream) error
 		delay  time.Duration
 	}{
 		"a slow upload":           {1, func(s grpc.ServerStream) error { return s.RecvMsg(new(text)) }, 0},

@@ -51,8 +51,8 @@ type Key func(ctx context.Context, method string, req any) string
 // done. A stream is ended immediately if its handler is receiving, and otherwise after a second.
 //
 // Calls with the same token run concurrently. Interceptors and distlock.RequireFence handlers wait
-// for each other if they share a guard from distlock.NewGuard or distlock.StoredGuard. With your own
-// Guard, only the two interceptors that one call returns do.
+// for each other if they share a guard from distlock.NewGuard or distlock.StoredGuard. With your
+// own Guard, only the two interceptors that one call returns do.
 //
 // RequireFence panics if g or key is nil.
 func RequireFence(g distlock.Guard, key Key, opts ...Option) (grpc.UnaryServerInterceptor, grpc.StreamServerInterceptor) {

@@ -115,11 +115,12 @@ func (s *guardedStream) StopReceiving() {
 
 // Disconnect implements inflight.Connection. RecvMsg and SendMsg ignore the handler's context, and
 // only return early once the stream has its status. gRPC's transport has a method for that, but
-// doesn't promise it. Without it, newer calls are rejected until the handler returns, which is safe.
+// doesn't promise it. Without it, newer calls are rejected until the handler returns, which is
+// safe.
 //
 // The alternatives are worse. Calling RecvMsg and SendMsg on another goroutine would let them use a
-// message that the handler has taken back. Running the handler on one would hide its panics from the
-// application's recovery interceptor.
+// message that the handler has taken back. Running the handler on one would hide its panics from
+// the application's recovery interceptor.
 func (s *guardedStream) Disconnect() {
 	transport, ok := grpc.ServerTransportStreamFromContext(s.ctx).(interface{ WriteStatus(*status.Status) error })
 	if !ok || s.isEnding {

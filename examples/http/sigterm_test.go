@@ -62,7 +62,7 @@ func TestSIGTERMWhileJoining(t *testing.T) {
 func TestOnlyProbesArePublic(t *testing.T) {
 	t.Parallel()
 	addrs := freeAddrs(t, 2)
-	shop := start(t, "main", addrs[0], "-bind", addrs[1])
+	shop := start(t, "main", addrs[0], "-bind", addrs[1], "-expect", "1")
 	shop.waitUntilServing(t)
 	for _, url := range []string{
 		shop.status + "/startupz", shop.status + "/readyz", shop.status + "/livez",

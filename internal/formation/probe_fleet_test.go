@@ -98,8 +98,8 @@ func TestClassify(t *testing.T) {
 		{"another secret", with, process("g", "2"), rules.Unclear, "a different Secret"},
 		{"no secret there", with, process("g", ""), rules.Unclear, "does not use TLS"},
 		{"a secret only there", without, process("g", "1"), rules.Unclear, "accepts only TLS"},
-		{"another group", without, process("h", ""), rules.Present, ""},
-		{"another group", with, process("h", "1"), rules.Present, ""},
+		{"another group", without, process("h", ""), rules.Unclear, "different Group"},
+		{"another group", with, process("h", "1"), rules.Unclear, "different Group"},
 	} {
 		for _, letter := range c.secrets {
 			t.Run(c.name+"/secret="+letter, func(t *testing.T) {

@@ -97,8 +97,8 @@ type Request struct {
 	previous, next *Request
 }
 
-// Init returns the context for the request's handler. If a newer token cancels it, its cause matches
-// base.ErrStaleFence.
+// Init returns the context for the request's handler. If a newer token cancels it, its cause
+// matches base.ErrStaleFence.
 func (r *Request) Init(ctx context.Context, connection Connection) context.Context {
 	r.ctx, r.cancel = context.WithCancelCause(ctx)
 	r.connection = connection

@@ -35,7 +35,8 @@ var (
 	assignment = regexp.MustCompile(`(DISTLOCK_|\s[A-Z]+_?)[A-Z_]+=`)
 	// curlyQuotes matches the quotes of a word processor or a chat, which no launcher removes.
 	curlyQuotes = regexp.MustCompile(`^[“”„‘’‚«»]|[“”‘’«»]$`)
-	// plainGroup matches an acceptable group name. Many scripts need combining marks to write a letter.
+	// plainGroup matches an acceptable group name. Many scripts need combining marks to write a
+	// letter.
 	plainGroup = regexp.MustCompile(`^[\pL\p{Nd}]\pM*([._:/@-]*[\pL\p{Nd}]\pM*)*$`)
 
 	// unexpanded matches a shell, Kubernetes or Windows variable.

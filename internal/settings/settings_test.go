@@ -251,7 +251,7 @@ func TestPublicTextIsNoSecret(t *testing.T) {
 		"your-secret-here-at-least-32-characters":                                 "placeholder",
 		strings.Repeat("0", 64):                                                   "placeholder",
 		strings.Repeat("x", 32):                                                   "placeholder",
-		strings.Repeat("A", 43) + "=":                                             "placeholder", // zeros in base64
+		strings.Repeat("A", 43) + "=":                                             "placeholder",
 		"0x" + strings.Repeat("0", 64):                                            "placeholder",
 		"00000000-0000-0000-0000-000000000000":                                    "placeholder",
 		"ENC[AES256_GCM,data:c2hvcA==,iv:bm9uY2U=,tag:dGFn,type:str]":             "encrypted",

@@ -31,7 +31,7 @@ func TestRoutesOfTheExample(t *testing.T) {
 		listeners := []string{"-http", "-status"}
 		routes := func(tr *tree) facts {
 			addrs := ports.Pick(t, len(listeners)+1)
-			args := []string{"DISTLOCK_OPEN_DASHBOARD=true", tr.command(t, example), "-bind", addrs[len(listeners)]}
+			args := []string{"DISTLOCK_OPEN_DASHBOARD=true", tr.command(t, example), "-bind", addrs[len(listeners)], "-expect", "1"}
 			for i, flag := range listeners {
 				args = append(args, flag, addrs[i])
 			}

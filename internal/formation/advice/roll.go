@@ -98,8 +98,8 @@ func accountFor(r rules.Roll, waited time.Duration) string {
 			remedy += "; also make the addresses reachable, or " + unlist
 		}
 		return remedy
-	// Don't suggest a common Group, which would merge two services. Waiting won't change this answer, so
-	// offer Reform immediately.
+	// Don't suggest a common Group, which would merge two services. Waiting won't change this answer,
+	// so offer Reform immediately.
 	case len(r.InOtherGroups()) > 0:
 		return "if this service has been renamed, restore its Group, because two groups grant the same locks; " +
 			"otherwise remove the addresses from Peers or Discover, or confirm with Reform that this service doesn't run there"
