@@ -110,8 +110,9 @@ func (c RollCall) stateAt(a Address) AddressState {
 			return Foreign
 		}
 		return Present
-	// The responder has our secret and is in our list, so it may be this service under another name. A
-	// takeover doesn't wait for it, because the record shows that our name is an established one.
+	// The responder has our secret and is in our list, so it may be this service under another name.
+	// That holds even if it has no cluster, because it may be about to take over. Our own takeover
+	// doesn't wait for it, because the record shows that our name is an established one.
 	case OtherGroup:
 		if c.AfterShutdown {
 			return Present

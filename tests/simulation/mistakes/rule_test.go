@@ -74,11 +74,9 @@ var (
 // These exceptions are changes that the manual doesn't support as a rolling update that keeps
 // locks.
 var (
-	separateGroups = exception{
-		cause:      "a group with its own Lease is a separate cluster, so its pods pass their probe",
-		update:     excuse{disrupts: true},
-		rollback:   excuse{disrupts: true},
-		correction: excuse{disrupts: true},
+	renamedGroup = exception{
+		cause:      "a new cluster waits for the listed pods of another group, to prevent split brain",
+		correction: excuse{stalls: true},
 	}
 	otherRecord = exception{
 		cause:      "a process stops if it finds a running cluster with a different record, to prevent split brain",
