@@ -108,6 +108,7 @@ func TestVirtualALocalHolderOutlivesTheOnlyVoter(t *testing.T) {
 	world.Run(t, 3, func(w *world.World) {
 		voter, holder := w.NewMember(), w.NewMember()
 		voter.MoveTo("127.0.0.1")
+		voter.Config.Expect = 1
 		holder.MoveTo("127.0.0.2")
 		holder.Config.Peers, holder.Config.Expect, holder.Config.NoVote = []string{voter.Config.Bind}, 1, true
 		for _, m := range w.Members {
