@@ -1,6 +1,7 @@
 package simulation_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -69,6 +70,9 @@ func TestVirtualAnotherGroupBlocksAFullRestartUntilReform(t *testing.T) {
 		startAll(ours)
 		if _, err := ours[0].Cluster().Lock(w.Until(2*time.Minute), "k"); err == nil {
 			w.Fatalf("Lock() = nil, want the new cluster to wait")
+		}
+		if gone := overview(ours[0]).Gone; !slices.Equal(gone, w.Peers[2:]) {
+			w.Errorf("the dashboard offers Reform for %q, want %q", gone, w.Peers[2:])
 		}
 		if err := ours[0].Cluster().Reform(w.Until(time.Minute), w.Peers[2]); err != nil {
 			w.Fatalf("Reform() = %v", err)

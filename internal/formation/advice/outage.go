@@ -29,7 +29,7 @@ type Outage struct {
 func (p Process) BeforeOpening() Outage {
 	o := Outage{Advice: p.NoCluster(), Rejected: len(p.rejectionsOutside()) > 0}
 	switch {
-	case o.Rejected:
+	case o.Rejected && !p.mayListAnotherService():
 	case !p.witnessDecides():
 		o.Unaccounted = Gone(p.Roll, p.seesTooFew())
 	case p.witnessNeedsReform():

@@ -81,6 +81,13 @@ func (p Process) seesTooFew() bool {
 	return needsFounders && p.GossipSize < p.Expect && p.Roll.Answering() < p.GossipSize
 }
 
+// mayListAnotherService reports whether the process could start a cluster if the listed processes
+// of other groups turned out to be another service's. One that sees too few peers without them is
+// more likely to have the wrong Group itself, and Reform would start a second cluster.
+func (p Process) mayListAnotherService() bool {
+	return awaitsOnlyOtherGroups(p.Roll) && !p.seesTooFew()
+}
+
 // missingAddresses returns a message that lists the seed addresses that a process with no cluster
 // is waiting for, and says what to do about them. The caller sets rejected if running processes are
 // rejecting this one.
@@ -88,11 +95,11 @@ func (p Process) missingAddresses(rejected bool) string {
 	roll := p.Roll
 	obstacle := p.Roll.Blocker()
 	tooFew := p.seesTooFew()
-	explainsRejection := roll.HasOtherSecret() || len(roll.InOtherGroups()) > 0
+	explainsRejection := roll.HasOtherSecret() || p.mayListAnotherService()
 	if rejected && !explainsRejection && obstacle == rules.UnaccountedAddresses {
 		obstacle = rules.NoBlocker // don't suggest Reform while running processes reject us
 	}
-	rejected = rejected || explainsRejection
+	rejected = rejected || roll.HasOtherSecret()
 	blocked := obstacle != rules.NoBlocker
 	missing := slices.DeleteFunc(roll.Missing(), func(e rules.Entry) bool {
 		namedInObstacle := blocked && e.State != rules.Closed

@@ -41,14 +41,13 @@ func (r Rejections) advice() string {
 		return ExpiredCertificate
 	}
 	verbs := " are running, but reject this process: they have"
-	setting := "Secret or certificate"
 	if len(addrs) == 1 {
 		verbs = " is running, but rejects this process: it has"
 	}
 	if r[0].OtherGroup {
-		setting = "Group"
+		return Names(addrs) + verbs + " a different Group; restore this service's Group or correct Peers, and restart the misconfigured process"
 	}
-	return Names(addrs) + verbs + " a different " + setting + "; correct that setting or Peers, and restart the misconfigured process"
+	return Names(addrs) + verbs + " a different Secret or certificate; correct that setting or Peers, and restart the misconfigured process"
 }
 
 // relevantRejections returns a copy of p.Rejections, or nil if there is a seed list and none of the

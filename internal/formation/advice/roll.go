@@ -98,15 +98,29 @@ func accountFor(r rules.Roll, waited time.Duration) string {
 			remedy += "; also make the addresses reachable, or " + unlist
 		}
 		return remedy
-	// Don't suggest a common Group, which would merge two services. Waiting won't change this answer,
-	// so offer Reform immediately.
 	case len(r.InOtherGroups()) > 0:
-		return "if this service has been renamed, restore its Group, because two groups grant the same locks; " +
-			"otherwise remove the addresses from Peers or Discover, or confirm with Reform that this service doesn't run there"
+		return accountForGroups(r, waited)
 	case waited < suggestReformAfter:
 		return "make them reachable, or " + unlist
 	}
 	return "make them reachable, " + unlist + ", or confirm with Reform that they have"
+}
+
+// accountForGroups says what to do about the processes of other groups that fail r. It doesn't
+// suggest a common Group, which would merge two services.
+func accountForGroups(r rules.Roll, waited time.Duration) string {
+	const remedy = "if this service has been renamed, restore its Group, because two groups grant the same locks; " +
+		"otherwise remove the other Group's addresses from Peers or Discover"
+	if waited < suggestReformAfter || !awaitsOnlyOtherGroups(r) {
+		return remedy
+	}
+	return remedy + ", or confirm with Reform that they belong to another service"
+}
+
+// awaitsOnlyOtherGroups reports whether the processes of other groups are all that fails r.
+// Otherwise Reform would also vouch for unresponsive addresses, where the running cluster may be.
+func awaitsOnlyOtherGroups(r rules.Roll) bool {
+	return r.Blocker() == rules.UnaccountedAddresses && len(r.Unaccounted()) == len(r.InOtherGroups())
 }
 
 // unlistedLookupError returns the first line of r's lookup error, or "" if r has an entry that
