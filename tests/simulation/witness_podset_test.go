@@ -56,7 +56,9 @@ func withTimeout(timeout time.Duration) func(*podSet, *world.Member) {
 }
 
 func withOwnSecret(word string) func(*podSet, *world.Member) {
-	return func(_ *podSet, m *world.Member) { m.Config.Secret, m.Config.Insecure = strings.Repeat(word+"!", 16), false }
+	return func(_ *podSet, m *world.Member) {
+		m.Config.Secret, m.Config.Insecure = strings.Repeat(word+"!", 16), false
+	}
 }
 
 func withDataDir(_ *podSet, m *world.Member) { world.OnDisk(m) }
