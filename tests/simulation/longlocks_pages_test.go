@@ -398,8 +398,9 @@ func TestVirtualEmptyPagesAreNotReadAgain(t *testing.T) {
 		time.Sleep(2 * longExpiry)
 		m.Start()
 		o.wantExactly(m, nil)
+		o.Succeeds(m.Leave(o.Until(time.Minute)))
 		before := store.loads.Load()
-		o.restartGracefully(m)
+		m.Start()
 		o.awaitGrants(m)
 		if loads := store.loads.Load() - before; loads > 0 {
 			o.Errorf("the second start has loaded %d empty pages, want none", loads)
