@@ -59,7 +59,7 @@ type Parts struct {
 func New(c Config) Parts {
 	link := leaderLink{host: c.Host, peers: c.Peers}
 	restorer := &JobRestorer{life: c.Life, host: c.Host, identity: c.Identity, localRaft: c.LocalRaft, wallClock: c.WallClock, logger: c.Logger}
-	waits := func() base.Semaphore { return make(base.Semaphore, maxRecordWaits) }
+	waits := func() base.Semaphore { return make(base.Semaphore, wire.MaxRecordWaits) }
 	return Parts{
 		Caller: &Caller{
 			life: c.Life, leader: link, peers: c.Peers, identity: c.Identity, grace: c.Grace,

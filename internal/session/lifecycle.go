@@ -43,6 +43,7 @@ func Start(cfg Config) (*Manager, error) {
 		cfg: cfg, started: started, estimate: base.NewEstimate(cfg.Clock),
 		lost: make(chan struct{}, 1), rearm: rearm, opened: make(chan struct{}), failed: make(chan struct{}),
 		linkChanged: make(chan struct{}), pending: errNoLeader,
+		releaseWaits: releaseWaits{slots: make(base.Semaphore, wire.MaxRecordWaits)},
 
 		lease:    lease{nonce: wire.NewUUID(), onTTL: cfg.OnTTL},
 		requests: newRequests(rearm),

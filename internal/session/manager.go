@@ -73,6 +73,8 @@ type Manager struct {
 	conflict nameConflict  // another session that has our name; only connectLoop uses it
 	sites    callSites
 
+	releaseWaits releaseWaits // the unlocks that wait for the witness
+
 	mu       sync.Mutex     // guards the fields below
 	estimate *base.Estimate // gives an upper bound on cfg.Clock, usually without a system call
 	now      time.Duration  // the latest reading or estimate of cfg.Clock

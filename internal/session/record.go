@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -278,11 +279,30 @@ func (m *Manager) recordRelease(ctx context.Context, fence uint64) {
 	if retention, isKnown := m.retention(); !isKnown || retention != wire.InWitness {
 		return
 	}
+	waits := &m.releaseWaits
+	timeouts := waits.timeouts.Load()
+	if waits.slots.Acquire(ctx) != nil {
+		return
+	}
+	defer waits.slots.Release()
+	if waits.timeouts.Load() != timeouts {
+		return
+	}
 	for isPaced := true; isPaced; {
-		ctx, cancel := context.WithTimeout(ctx, wire.ReleaseWait)
+		brief, cancel := context.WithTimeout(ctx, wire.ReleaseWait)
 		// The lock is released even if this fails, and the leader will drop it when it can.
-		reply, _ := m.cfg.Carryover.AwaitRecord(ctx, wire.RecordCall{Change: wire.LockReleased, Fence: fence})
+		reply, _ := m.cfg.Carryover.AwaitRecord(brief, wire.RecordCall{Change: wire.LockReleased, Fence: fence})
+		if brief.Err() != nil && ctx.Err() == nil {
+			waits.timeouts.Add(1)
+		}
 		cancel()
 		isPaced = reply.IsPaced
 	}
+}
+
+// releaseWaits queues the callers of recordRelease, so that wire.ReleaseWait only starts to run once
+// their call can be made. If a call times out, those in the queue give up with it.
+type releaseWaits struct {
+	slots    base.Semaphore
+	timeouts atomic.Uint64
 }

@@ -124,6 +124,10 @@ func DecodeRecordCall(body []byte) (RecordCall, error) {
 // witness outage that locks survive by default, so that short locks keep working through it.
 const CoveredFor = 150 * time.Second
 
+// MaxRecordWaits bounds a process's concurrent calls of each kind that wait for the witness. They
+// may be slow, so they share their slots with no other calls.
+const MaxRecordWaits = 256
+
 // ReleaseWait is how long a caller waits for the reply about a LockReleased. The lock is released
 // either way, so the caller doesn't wait out a witness outage.
 const ReleaseWait = 2 * time.Second
