@@ -9,6 +9,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/formation/witness/record"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // This file reads and writes the pages. A page has one call at a time, and a write carries all of
@@ -41,6 +42,8 @@ type calls struct {
 	last                int // the page of the latest write; the others take turns from there
 	verified            int // the page that verifyNextLocked has chosen last
 
+	savedAt time.Time // when a write last succeeded
+
 	isPaced   bool // a write is waiting for the store's pace
 	wantsPage bool // the latest locks have found no light page
 	isGrowing bool
@@ -54,6 +57,13 @@ func (c *calls) isAtLimit(b *book) bool { return c.isRefused() || len(b.pages) >
 
 // isRefused reports whether the store has recently refused another page.
 func (c *calls) isRefused() bool { return c.refusal != nil && time.Since(c.refusedAt) < refusedFor }
+
+// awaitsTurn reports whether the dirty page p only waits for the store's pace, or for the writes of
+// other pages, which are succeeding.
+func (c *calls) awaitsTurn(p *page) bool {
+	isQueued := p.number > 0 && !p.isBusy && time.Since(c.savedAt) < wire.ReleaseWait/4
+	return p.failure == nil && (c.isPaced || isQueued)
+}
 
 // startWritesLocked starts as many writes as the limits allow. Callers come first. It returns how
 // long the next write must wait for the store's pace, or 0.
@@ -236,6 +246,7 @@ func (k *Keeper) finishWrite(ctx context.Context, p *page, change uint64) error 
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.book.markSaved(p, change)
+	k.calls.savedAt = time.Now()
 	return nil
 }
 
