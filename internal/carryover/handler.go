@@ -8,6 +8,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/formation/witness"
 	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -15,6 +16,7 @@ import (
 // state of its own, because all that it knows belongs to the term or to the witness.
 type Handler struct {
 	witness     *witness.Witness
+	membership  *membership.Manager
 	dashboard   Dashboard
 	acceptsLoss bool
 }
@@ -27,7 +29,7 @@ func (h *Handler) retention(term *leader.Term) wire.Retention {
 		return wire.InLog
 	case view.Witnessed():
 		return wire.InWitness
-	case h.witness.IsConfigured() && view.IsNew(): // the cluster adds it before its first grant
+	case h.witness.IsConfigured() && view.IsNew() && h.mayAddWitness(): // before its first grant
 		return wire.InWitness
 	case !h.acceptsLoss:
 		return wire.Refused
@@ -35,6 +37,12 @@ func (h *Handler) retention(term *leader.Term) wire.Retention {
 		return wire.InWitness
 	}
 	return wire.InLog
+}
+
+// mayAddWitness reports whether every known member that may vote has a witness.
+func (h *Handler) mayAddWitness() bool {
+	someLack, _ := h.membership.WithoutWitness()
+	return !someLack
 }
 
 // HandlePolicy handles wire.CallPolicy.

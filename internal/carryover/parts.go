@@ -70,7 +70,7 @@ func New(c Config) Parts {
 			life: c.Life, host: c.Host, leader: link, peers: c.Peers, membership: c.Membership, identity: c.Identity, localRaft: c.LocalRaft,
 			grace: c.Grace, jobs: restorer, dashboard: c.Dashboard, wallClock: c.WallClock, logger: c.Logger,
 		},
-		Handler: &Handler{witness: c.Witness, dashboard: c.Dashboard, acceptsLoss: c.AcceptsLoss},
+		Handler: &Handler{witness: c.Witness, membership: c.Membership, dashboard: c.Dashboard, acceptsLoss: c.AcceptsLoss},
 		Jobs:    restorer,
 	}
 }
