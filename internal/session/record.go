@@ -300,8 +300,8 @@ func (m *Manager) recordRelease(ctx context.Context, fence uint64) {
 	}
 }
 
-// releaseWaits queues the callers of recordRelease, so that wire.ReleaseWait only starts to run once
-// their call can be made. If a call times out, those in the queue give up with it.
+// releaseWaits queues the callers of recordRelease, so that wire.ReleaseWait only starts to run
+// once their call can be made. If a call times out, those in the queue give up with it.
 type releaseWaits struct {
 	slots    base.Semaphore
 	timeouts atomic.Uint64

@@ -52,6 +52,9 @@ type page struct {
 
 func (p *page) isDirty() bool { return p.saved < p.changed }
 
+// awaitsLoad reports whether no call has tried to load p yet.
+func (p *page) awaitsLoad() bool { return !p.isLoaded && !p.isBusy && p.failure == nil }
+
 // isWritable reports whether p may be written. A duplicate may be the only copy that covers its
 // lock, so it stays until this term has stored the other.
 func (p *page) isWritable() bool {

@@ -42,7 +42,7 @@ type calls struct {
 	last                int // the page of the latest write; the others take turns from there
 	verified            int // the page that verifyNextLocked has chosen last
 
-	savedAt time.Time // when a write last succeeded
+	advancedAt time.Time // when a page was last loaded or written
 
 	isPaced   bool // a write is waiting for the store's pace
 	wantsPage bool // the latest locks have found no light page
@@ -58,10 +58,13 @@ func (c *calls) isAtLimit(b *book) bool { return c.isRefused() || len(b.pages) >
 // isRefused reports whether the store has recently refused another page.
 func (c *calls) isRefused() bool { return c.refusal != nil && time.Since(c.refusedAt) < refusedFor }
 
-// awaitsTurn reports whether the dirty page p only waits for the store's pace, or for the writes of
+// isAdvancing reports whether a page has just been loaded or written.
+func (c *calls) isAdvancing() bool { return time.Since(c.advancedAt) < wire.ReleaseWait/4 }
+
+// awaitsTurn reports whether the dirty page p only waits for the store's pace, or for the calls for
 // other pages, which are succeeding.
 func (c *calls) awaitsTurn(p *page) bool {
-	isQueued := p.number > 0 && !p.isBusy && time.Since(c.savedAt) < wire.ReleaseWait/4
+	isQueued := p.number > 0 && !p.isBusy && c.isAdvancing()
 	return p.failure == nil && (c.isPaced || isQueued)
 }
 
@@ -190,7 +193,7 @@ func (k *Keeper) load(ctx context.Context, p *page) error {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	p.version = version
+	p.version, k.calls.advancedAt = version, time.Now()
 	if content.Series != k.record.series {
 		k.logMissing(p)
 		content = record.Page{}
@@ -246,7 +249,7 @@ func (k *Keeper) finishWrite(ctx context.Context, p *page, change uint64) error 
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.book.markSaved(p, change)
-	k.calls.savedAt = time.Now()
+	k.calls.advancedAt = time.Now()
 	return nil
 }
 
