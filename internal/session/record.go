@@ -220,10 +220,13 @@ func (m *Manager) recordExtension(ctx context.Context, h wire.Handle, d time.Dur
 		return fmt.Errorf("the witness has not recorded the new expiry: %w", err)
 	}
 	m.noteCovered(r, reply)
-	if reply.IsRefused { // the cluster has stopped using its witness, so the next extension fails
+	if reply.IsRefused { // the cluster has stopped using its witness, or couldn't add it
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.policy.Retention = wire.Refused
+		if ttl := m.lease.ttl(); d > ttl {
+			return m.policy.refusal(d, ttl)
+		}
 	}
 	return noRoomError(reply)
 }

@@ -29,13 +29,14 @@ func withOnlyTheWitness(t *testing.T, w *witness, ttl time.Duration) *member {
 
 func TestAStoredNoticeOpens(t *testing.T) {
 	t.Parallel()
-	startUnder(t, working, storedRecords()["notice"])
+	startUnder(t, working, "notice")
 }
 
 // In a mixed fleet, the release may lead when the record is deleted.
 func TestReleaseOverwritesANotice(t *testing.T) {
 	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		w := serveWitness(t)
+		w.putStored("ended") // without a record, the first start would wait for minutes
 		m := withOnlyTheWitness(t, w, updateTTL)
 		start(t, release, m)
 		m.call("hold", "key=k&history="+url.QueryEscape(newHistory(t)), nil)

@@ -1,6 +1,7 @@
 package simulation_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -27,5 +28,27 @@ func TestVirtualANewClusterThatCannotAddItsWitnessRefusesALongExtension(t *testi
 			}
 			w.WantFailure("Extend", err, "a Witness or a DataDir", distlock.ErrInvalid)
 		}
+	})
+}
+
+// The holder has learned that the witness will store its locks before the newcomer prevents that.
+func TestVirtualANewcomerInTheGracePeriodCausesNoUnstoredExtension(t *testing.T) {
+	world.Run(t, 1, func(w *world.World) {
+		o := persistent{World: w, store: distlocktest.NewWitness()}
+		w.Add(3, world.DefaultSessionTTL, world.Restarts, func(m *world.Member) { m.Config.Witness = o.store })
+		for _, m := range w.Members {
+			m.Start()
+		}
+		holder := w.Members[0]
+		_, err := holder.Cluster().Lock(w.Until(5*time.Second), "early", distlock.Detached(5*time.Second))
+		w.WantFailure("Lock", err, "this cluster is new", context.DeadlineExceeded)
+		w.Add(1, world.DefaultSessionTTL, world.Restarts)
+		w.Members[3].Start()
+
+		err = o.lock(holder, "k", distlock.Detached(5*time.Second)).Extend(w.Until(time.Second), time.Hour)
+		if err == nil {
+			w.Fatalf("an acknowledged grant is lost with its cluster, because nothing stores it")
+		}
+		w.WantFailure("Extend", err, "a Witness or a DataDir", distlock.ErrInvalid)
 	})
 }
