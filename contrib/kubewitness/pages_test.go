@@ -1,10 +1,14 @@
 package kubewitness
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -163,8 +167,39 @@ func TestConcurrentCallsForPagesReuseTheirConnections(t *testing.T) {
 
 func BenchmarkLongLocks(b *testing.B) {
 	s := theServer(b)
-	longlocks.Measure(b, func(b *testing.B) func() distlock.Config {
+	newStore := func(b *testing.B) func() distlock.Config {
 		n := s.deploy(b)
 		return func() distlock.Config { return distlock.Config{Group: group, Witness: n.mount().witness(b)} }
-	})
+	}
+	// These come first, because compactions shrink etcd once the API server has run for ten minutes.
+	size := etcdSize(read(b, os.Getenv("DISTLOCK_TEST_KUBERNETES"), "etcd-url"))
+	b.Run("bytes", func(b *testing.B) { longlocks.MeasureBytes(b, newStore, size) })
+	b.Run("saturated", func(b *testing.B) { longlocks.MeasureSaturated(b, newStore, size, 250e6) })
+	longlocks.Measure(b, newStore)
+}
+
+// etcdSize reads how much of its file the etcd at url uses.
+func etcdSize(url string) longlocks.Meter {
+	const metric = "etcd_mvcc_db_total_size_in_use_in_bytes"
+	return func(ctx context.Context) (float64, error) {
+		r, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/metrics", nil)
+		if err != nil {
+			return 0, err
+		}
+		resp, err := http.DefaultClient.Do(r)
+		if err != nil {
+			return 0, err
+		}
+		defer resp.Body.Close()
+		text, err := io.ReadAll(resp.Body)
+		if err != nil {
+			return 0, err
+		}
+		for line := range strings.Lines(string(text)) {
+			if value, ok := strings.CutPrefix(line, metric+" "); ok {
+				return strconv.ParseFloat(strings.TrimSpace(value), 64)
+			}
+		}
+		return 0, fmt.Errorf("etcd has no metric %s", metric)
+	}
 }

@@ -1,6 +1,7 @@
 package sqltest
 
 import (
+	"context"
 	"database/sql"
 	"testing"
 
@@ -60,4 +61,24 @@ func BenchmarkLongLocks(b *testing.B) {
 			})
 		}
 	}
+	b.Run("bytes/postgres", func(b *testing.B) {
+		postgres.measureLog(b, server(b, "DISTLOCK_TEST_POSTGRES"), "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint")
+	})
+	// Only the pair has a binary log. Rows are what MySQL logs by default, and what Galera replicates.
+	b.Run("bytes/mariadb", func(b *testing.B) {
+		mariadb.measureLog(b, mysqlWith(server(b, "DISTLOCK_TEST_PAIR1"), "binlog_format='ROW'"),
+			"SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'BINLOG_BYTES_WRITTEN'")
+	})
+}
+
+// measureLog measures what long locks add to the server's log. The query returns the log's size.
+func (d database) measureLog(b *testing.B, dsn, query string) {
+	db := d.openBy(b, dsn)
+	newStore := func(b *testing.B) func() distlock.Config {
+		return d.processesWith(b, dsn, defaultPool, distlock.Config{Group: "shop", Insecure: true, Expect: 1})
+	}
+	longlocks.MeasureBytes(b, newStore, func(ctx context.Context) (size float64, err error) {
+		err = db.QueryRowContext(ctx, query).Scan(&size)
+		return size, err
+	})
 }
