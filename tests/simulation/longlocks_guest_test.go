@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/formation/witness/record"
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -237,7 +239,8 @@ func TestVirtualAPacedUnlockIsFinal(t *testing.T) {
 		for _, l := range locks {
 			o.wantFree(m, l.Key())
 		}
-		o.WantBetween("the last Unlock", took, 2*time.Second, 5*time.Second)
+		const oneWriteOfEach = 10 * time.Minute / 250e6 * 200 * (record.MaxRecord + leaseOverhead)
+		o.WantBetween("the last Unlock", took, wire.ReleaseWait, oneWriteOfEach)
 	})
 }
 

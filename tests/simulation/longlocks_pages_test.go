@@ -31,8 +31,8 @@ const (
 	severalPages = 700
 	// witnessCall is how long a call to a pagedStore takes.
 	witnessCall = 20 * time.Millisecond
-	// leaseOverhead is what etcd keeps beside the record, for each version of a Lease.
-	leaseOverhead = 2000
+	// leaseOverhead is the most that etcd keeps beside the record, for each version of a Lease.
+	leaseOverhead = 2800
 )
 
 // errLostReply makes a pagedStore apply a swap, and then fail it.

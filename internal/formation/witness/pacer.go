@@ -13,10 +13,10 @@ import (
 // pace, and neither does a clean shutdown.
 
 const (
-	pacedBytesPerSecond = 415_000
-	// writeOverhead is what etcd keeps beside the record: the rest of the Lease, and the unused end
-	// of a page in its file. The "saturated" benchmark of kubewitness checks both numbers.
-	writeOverhead = 2400
+	pacedBytesPerSecond = 410_000
+	// writeOverhead is the most that etcd keeps beside the record: the rest of the Lease, and the
+	// unused end of a page in its file. The "saturated" benchmark of kubewitness checks both numbers.
+	writeOverhead = 2800
 	// pacedBurst is how far the writes may run ahead of the pace.
 	pacedBurst = time.Second
 )
