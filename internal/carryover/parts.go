@@ -63,8 +63,9 @@ func New(c Config) Parts {
 	return Parts{
 		Caller: &Caller{
 			life: c.Life, leader: link, peers: c.Peers, identity: c.Identity, grace: c.Grace,
-			recordWaits: map[wire.LockChange]base.Semaphore{wire.LockAcquired: waits(), wire.LockExtended: waits(), wire.LockReleased: waits()},
-			jobWaits:    waits(),
+			recordWaits: map[wire.LockChange]base.Semaphore{
+				wire.LockAcquired: waits(), wire.LockExtended: waits(), wire.LockReleased: waits(), wire.JobChanged: waits(),
+			},
 		},
 		Survivor: &Survivor{
 			life: c.Life, host: c.Host, leader: link, peers: c.Peers, membership: c.Membership, identity: c.Identity, localRaft: c.LocalRaft,

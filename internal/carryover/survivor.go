@@ -108,10 +108,9 @@ func (s *Survivor) abandoned(rep *replica.Replica) {
 		}
 		s.reportLoss(lost, abandonedReason)
 	case !view.Dissolved():
-		// Some jobs may not have fit into the witness record. The next cluster only learns how many were
-		// left out, so log the details here.
-		_, lost := jobs.Save(view, now)
-		s.reportLoss(lost, jobs.RecordFull)
+		// Some jobs may not have fit into the witness. The next cluster only learns how many were left
+		// out, so log the details here.
+		s.reportLoss(jobs.Save(view, now).BeyondPages.Loss(), jobs.WitnessFull)
 		if isRecent { // the last heartbeat may have missed any pause
 			s.dashboard.RecordLostPauses(jobs.AtRisk(view, now).Paused)
 		}

@@ -49,9 +49,10 @@ const (
 type Keeper interface {
 	// Cluster returns the ID of the cluster that this process belongs to.
 	Cluster() wire.UUID
-	// AwaitSaved blocks until the witness has the jobs' current state, unless the cluster keeps no job
-	// state there. It retries until ctx is done.
-	AwaitSaved(ctx context.Context) error
+	// AwaitSaved blocks until the witness has the current state of the job with the given key, unless
+	// the cluster keeps no job state there. It retries until ctx is done. If the witness has no room
+	// for the job's command, the error matches base.ErrLimit.
+	AwaitSaved(ctx context.Context, key string) error
 }
 
 // ErrUnknown is returned when there is no job with the given key. It matches base.ErrInvalid.
@@ -135,7 +136,11 @@ func writeTrigger(ctx context.Context, s store, rec record) error {
 		return fmt.Errorf("%w request: no process can run the job; start one that calls RunCron, "+
 			"with a Manual schedule if the job has no ticks", base.ErrInvalid)
 	}
-	err := s.replace(ctx, triggerPart, entry{}, rec.all(triggerPart))
+	var trigger entry
+	if rec.isTriggered(s.Now()) {
+		trigger.Seniority = rec.latest(triggerPart).seniority()
+	}
+	err := s.replace(ctx, triggerPart, trigger, rec.all(triggerPart))
 	if errors.Is(err, session.ErrReclaimed) {
 		// The command is about to be repeated, unless the job has seen the entry and started its run.
 		current, err := s.read(ctx, statePart)
@@ -150,7 +155,8 @@ func writeTrigger(ctx context.Context, s store, rec record) error {
 // the job is resumed.
 func writePause(ctx context.Context, s store, rec record) error {
 	superseded := append(rec.all(pausedPart), rec.all(triggerPart)...)
-	return s.replace(ctx, pausedPart, entry{}, superseded)
+	earlier, _ := rec.pause()
+	return s.replace(ctx, pausedPart, entry{Seniority: earlier.seniority()}, superseded)
 }
 
 // writeResume resumes the job if it is paused. Deleting the pause entry isn't enough: a cron job
@@ -212,7 +218,7 @@ func (s store) apply(ctx context.Context, cmd command, rec record) error {
 	if err := cmp.Or(err, s.notifyListeners(ctx)); err != nil {
 		return err
 	}
-	if err := s.Keeper.AwaitSaved(ctx); err != nil {
+	if err := s.Keeper.AwaitSaved(ctx, s.key); err != nil {
 		return fmt.Errorf("it has taken effect, but may not outlast the cluster: %w", err)
 	}
 	if s.Keeper.Cluster() != cluster { // the answer came from a cluster that may lack the entry

@@ -60,6 +60,8 @@ type Info struct {
 	// Expiring reports whether the job has neither a process nor a pause, and its record is about to
 	// expire. Such a job raises no alerts.
 	Expiring bool `json:"Expiring,omitempty"`
+	// Unstored reports whether the witness has no room for the job. Only HandlePage sets it.
+	Unstored bool `json:"Unstored,omitempty"`
 }
 
 // List returns the jobs whose records appear in grants, sorted by key. It is pure.

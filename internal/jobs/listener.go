@@ -59,7 +59,7 @@ func (l *listener) subscribeAndRead(ctx context.Context, part string) (rec recor
 		l.pauses.note(l.key, cluster, rec.paused())
 	}
 	if pause, paused := rec.pause(); paused && l.Now().Sub(pause.written()) > entryRefresh {
-		_, err = l.put(ctx, pausedPart, entry{Origin: pause.origin()})
+		_, err = l.put(ctx, pausedPart, entry{Origin: pause.origin(), Seniority: pause.Seniority})
 		if err == nil {
 			l.discard(ctx, pause)
 		}

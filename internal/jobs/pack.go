@@ -16,7 +16,7 @@ const (
 	// maxHealthy is how many bytes the saved jobs may take up, not counting any failure information.
 	// It is half of a witness record.
 	maxHealthy = 8 << 10
-	// MaxSaved is the maximum size of Save's result in bytes, including the reserve for failures.
+	// MaxSaved is the maximum size of Summary.Data in bytes, including the reserve for failures.
 	MaxSaved = maxHealthy + maxHealthy/4
 	// minHealthy is the minimum number of bytes that a job counts for against maxHealthy. The reserve
 	// for failures is a quarter of maxHealthy. Counting each job as at least four times the size of a
@@ -102,11 +102,19 @@ func pack(all []*savedJob) (data []byte, omitted []*savedJob) {
 	if len(items) == 0 {
 		return nil, omitted
 	}
-	return slices.Concat([]byte("["), bytes.Join(items, []byte(",")), []byte("]")), omitted
+	return arrayOf(items), omitted
+}
+
+// arrayOf returns the JSON array with the given items.
+func arrayOf(items [][]byte) []byte {
+	return slices.Concat([]byte("["), bytes.Join(items, []byte(",")), []byte("]"))
 }
 
 func byImportance(a, b *savedJob) int {
 	if order := cmp.Compare(b.importance(), a.importance()); order != 0 {
+		return order
+	}
+	if order := cmp.Compare(a.seniority, b.seniority); order != 0 {
 		return order
 	}
 	return strings.Compare(a.Key, b.Key)
@@ -114,10 +122,16 @@ func byImportance(a, b *savedJob) int {
 
 // selectJobs splits the jobs into those that fit in maxHealthy bytes and those that don't,
 // preserving their order.
+//
+// A command never overtakes an earlier one that didn't fit. It would be confirmed to its caller,
+// and then be displaced as soon as there is room for the earlier one.
 func selectJobs(all []*savedJob) (kept, omitted []*savedJob) {
 	room := maxHealthy - len("[")
+	hasOmittedCommand := false
 	for i, j := range all {
 		switch size := max(cost(j.encode(asIfHealthy)), minHealthy); {
+		case hasOmittedCommand && j.hasCommand():
+			omitted = append(omitted, j)
 		case size <= room:
 			kept = append(kept, j)
 			room -= size
@@ -125,6 +139,7 @@ func selectJobs(all []*savedJob) (kept, omitted []*savedJob) {
 			return kept, append(omitted, all[i:]...)
 		default:
 			omitted = append(omitted, j)
+			hasOmittedCommand = hasOmittedCommand || j.hasCommand()
 		}
 	}
 	return kept, omitted

@@ -45,8 +45,8 @@ func ListPages(now time.Time, ask func(body []byte) ([]byte, error)) (all []Info
 	}
 }
 
-// HandlePage serves a CallJobs request from v.
-func HandlePage(v *raftfsm.View, body []byte) ([]byte, error) {
+// HandlePage serves a CallJobs request from v. unstored has the jobs that the witness lacks.
+func HandlePage(v *raftfsm.View, unstored Selection, body []byte) ([]byte, error) {
 	r := wire.NewReader(body)
 	after := r.String(wire.MaxKey)
 	now := time.UnixMicro(r.Int())
@@ -59,6 +59,7 @@ func HandlePage(v *raftfsm.View, body []byte) ([]byte, error) {
 		last string
 	)
 	for prefix, info := range infos(v, after, now) {
+		info.Unstored = unstored.Has(info.Key)
 		encoded, err := json.Marshal(info)
 		if err != nil {
 			return nil, err

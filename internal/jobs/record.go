@@ -155,6 +155,9 @@ type entry struct {
 	// A resume that repeats an unconfirmed one has it too (see wasResumedSince), and so does a
 	// restored entry that is written again (see repeatOrigin).
 	Origin uint64 `json:"origin,omitempty"`
+	// Seniority is set if a pause or a trigger repeats one that is still in effect. It holds the first
+	// one's fencing token, so that the job keeps its place in a full witness.
+	Seniority uint64 `json:"seniority,omitempty"`
 
 	// Schedule is a fingerprint of a RunCron call's schedule. It is only set in the entry that shows
 	// that the call is alive (its registration).
@@ -285,6 +288,9 @@ func (r record) isTriggerStale(now time.Time) bool {
 }
 
 func (e entry) origin() uint64 { return cmp.Or(e.Origin, e.grant.Fence) }
+
+// seniority returns the fencing token with which a pause or a trigger has first taken effect.
+func (e entry) seniority() uint64 { return cmp.Or(e.Seniority, e.origin()) }
 
 // resumed returns the fencing token of the latest resume, or 0 if there is none.
 func (r record) resumed() uint64 { return r.latest(resumedPart).grant.Fence }

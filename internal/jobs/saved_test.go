@@ -19,7 +19,7 @@ func TestPackPrefersPausesAndThenRareTicks(t *testing.T) {
 	for i := range 200 {
 		all = append(all, &savedJob{Key: fmt.Sprint("cron-", i), Kind: Cron, From: midnight, Next: midnight.Add(time.Duration(i) * time.Hour)})
 	}
-	all = append(all, &savedJob{Key: strings.Repeat("&", 2000), Paused: true}, &savedJob{Key: "mailer", Kind: Singleton, Paused: true})
+	all = append(all, &savedJob{Key: strings.Repeat("&", 2000), Paused: true, seniority: 2}, &savedJob{Key: "mailer", Kind: Singleton, Paused: true, seniority: 1})
 	data, omitted := pack(all)
 	lost := lossOf(omitted...)
 	var kept []savedJob

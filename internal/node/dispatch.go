@@ -87,7 +87,7 @@ func (n *Node) handleCall(ctx context.Context, from wire.Hello, kind uint8, body
 	case wire.CallRoster:
 		return term.Roster(ctx, body)
 	case wire.CallJobs:
-		return reads.HandleJobs(ctx, term, body)
+		return reads.HandleJobs(ctx, term, n.Witness.UnstoredJobs(), body)
 	case wire.CallExtend:
 		return reads.HandleExtend(ctx, term, body, n.Carryover.Handler.RefusesExtension)
 	case wire.CallLockReport:

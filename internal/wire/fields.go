@@ -5,7 +5,7 @@ import "fmt"
 // Revision is incremented in each release, and rpc.Conn announces it to the peer.
 //
 //	10  v1.0.0-rc.9
-//	11  adds Restored.Value, Outcome.Expiry and RecordReply.IsPaced
+//	11  adds Restored.Value, Outcome.Expiry, RecordReply.IsPaced and RecordCall.Job
 const Revision = 11
 
 // MinRevision is the oldest Revision that may share a cluster with this release.

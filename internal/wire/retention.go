@@ -85,7 +85,7 @@ const (
 	LockExtended LockChange = 2
 	LockReleased LockChange = 3
 	// JobChanged means that an operator has paused, resumed or triggered a job. Jobs store their state
-	// in locks. The call has no other fields.
+	// in locks. The call has no other field than Job.
 	JobChanged LockChange = 4
 )
 
@@ -97,6 +97,7 @@ type RecordCall struct {
 	// Lasts is for how long the keys would stay locked if the cluster failed now. It is 0 for
 	// LockReleased.
 	Lasts time.Duration
+	Job   string // the job's key, for JobChanged; v1.0.0-rc.9 sends none
 }
 
 // Encode returns the body of a CallRecord.
@@ -107,6 +108,7 @@ func (c RecordCall) Encode() []byte {
 	w.Uint(c.Origin.Seq)
 	w.Uint(c.Fence)
 	w.Int(min((c.Lasts + time.Millisecond - 1).Milliseconds(), MaxTime))
+	w.String(c.Job)
 	return w.Bytes()
 }
 
@@ -114,6 +116,9 @@ func (c RecordCall) Encode() []byte {
 func DecodeRecordCall(body []byte) (RecordCall, error) {
 	r := NewReader(body)
 	c := RecordCall{Change: LockChange(small(r)), Origin: Origin{Session: r.Uint(), Seq: r.Uint()}, Fence: r.Uint(), Lasts: decodeDuration(r)}
+	if r.More() {
+		c.Job = r.String(MaxKey)
+	}
 	if c.Change < LockAcquired || c.Change > JobChanged {
 		r.Fail("an invalid change of a lock")
 	}
@@ -137,7 +142,7 @@ type RecordReply struct {
 	// Covered says that the caller's next locks need no call if they last for at most this long.
 	Covered   time.Duration
 	IsRefused bool   // the cluster's Retention is Refused
-	NoRoom    string // why the witness can't store the lock, or ""
+	NoRoom    string // why the witness can't store the lock or the job's command, or ""
 	// IsPaced means that the witness works, but still has the released lock. The caller should ask
 	// again.
 	IsPaced bool

@@ -25,6 +25,7 @@ func TestMessagesAboutDetachedLocksRoundTrip(t *testing.T) {
 	}{
 		{PolicyCall{Wanted: time.Hour}, decoderOf(DecodePolicyCall)},
 		{DetachedPolicy{Retention: Refused, WitnessFails: true}, decoderOf(DecodeDetachedPolicy)},
+		{RecordCall{Change: JobChanged, Job: "report"}, decoderOf(DecodeRecordCall)},
 		{RecordCall{Change: LockExtended, Origin: Origin{1, 2}, Fence: 3, Lasts: time.Hour}, decoderOf(DecodeRecordCall)},
 		{RecordReply{Covered: ShortLimit, IsRefused: true, NoRoom: "why", IsPaced: true}, decoderOf(DecodeRecordReply)},
 		{LockReport{Locks: []Restored{describedLock(), describedLock()}, Report: 1, HasMore: true}, decoderOf(DecodeLockReport)},

@@ -30,7 +30,9 @@ func storedRecords() map[string]string {
 // kind. Never change these files.
 func storedPages() map[string]string {
 	page := func(file string) string { return strings.TrimSpace(read(recordsDir, "pages", file)) }
-	return map[string]string{"running-with-pages": page("page.json"), "running-with-values": page("values.json")}
+	return map[string]string{
+		"running-with-pages": page("page.json"), "running-with-values": page("values.json"), "running-with-job-pages": page("jobs.json"),
+	}
 }
 
 // storedSecret has sealed the values in "running-with-values" and its page.
@@ -39,7 +41,11 @@ const storedSecret = "QF6WZ3NHT7KDY2MXB5RJC4GVLAUEOPIS"
 // putStored stores the record of the given kind with its page, and returns the record.
 func (w *witness) putStored(kind string) record {
 	if page := storedPages()[kind]; page != "" {
-		w.putAs(pageName(1), page)
+		number := 1
+		if kind == "running-with-job-pages" {
+			number = 2001
+		}
+		w.putAs(pageName(number), page)
 	}
 	return w.put(storedRecords()[kind])
 }
@@ -59,6 +65,7 @@ func TestRecordsKeepTheirFormat(t *testing.T) {
 			t.Errorf("%s was\n%s\nand is\n%s", kind, text, today)
 		}
 		noteFields(isSet, r)
+		noteFields(isSet, r.JobPages)
 		noteFields(isSet, r.Detached)
 		noteFields(isSet, r.Detached.Stamp)
 		for _, s := range r.Servers {

@@ -179,8 +179,14 @@ var faults = []fault{
 	{"leave-drops-the-restore", "internal/lifecycle/leave.go", "s.node.Carryover.Jobs.Await(after)", "if !PLANTED { s.node.Carryover.Jobs.Await(after) }"},
 
 	// Restored jobs
-	{"job-command-needs-no-witness", "internal/jobs/control.go", "if err := s.Keeper.AwaitSaved(ctx); err != nil {",
-		"if PLANTED { return nil }; if err := s.Keeper.AwaitSaved(ctx); err != nil {"},
+	{"job-command-needs-no-witness", "internal/jobs/control.go", "if err := s.Keeper.AwaitSaved(ctx, s.key); err != nil {",
+		"if PLANTED { return nil }; if err := s.Keeper.AwaitSaved(ctx, s.key); err != nil {"},
+	{"old-page-of-jobs-is-final", "internal/jobs/restore.go", "if j.IsStale {", "if j.IsStale && !PLANTED {"},
+	{"job-command-needs-no-page", "internal/formation/witness/jobs.go", "|| offer.InRecord.HasCommand(key) {", "|| PLANTED || offer.InRecord.HasCommand(key) {"},
+	{"resume-ignores-an-old-page", "internal/formation/witness/jobs.go", "if mayBeUndone ||", "if mayBeUndone && !PLANTED ||"},
+	{"later-pause-evicts-an-earlier-one", "internal/jobs/pack.go", "b.seniority); order != 0 {", "b.seniority); order != 0 && !PLANTED {"},
+	{"repeated-pause-loses-its-place", "internal/jobs/control.go", "earlier, _ := rec.pause()", "earlier, _ := rec.pause(); if PLANTED { earlier = entry{} }"},
+	{"unwritten-pages-of-jobs-count", "internal/formation/witness/record/jobpages.go", "if j.ArePagesStored ||", "if PLANTED || j.ArePagesStored ||"},
 	{"repeated-restore-overrides", "internal/jobs/restore.go", "e.Origin = repeatOrigin", "if !PLANTED { e.Origin = repeatOrigin }"},
 	{"reclaimed-restore-is-requested-again", "internal/session/outcome.go", "case g.isFinal():\n\t\t\tif g.state == waiting {",
 		"case g.isFinal() && !(PLANTED && g.state == waiting):\n\t\t\tif g.state == waiting {"},
@@ -255,6 +261,13 @@ var finders = map[string]string{
 
 	"adopter-keeps-the-token":      "TestVirtualAnAdoptedLockKeepsItsCooldownThroughATakeover",
 	"job-command-needs-no-witness": "TestConfirmedPauseOutlastsItsCluster",
+
+	"old-page-of-jobs-is-final":         "TestVirtualAnOldPageOfJobsRepeatsNoTick",
+	"job-command-needs-no-page":         "TestVirtualAJobCommandWaitsForItsPage",
+	"resume-ignores-an-old-page":        "TestVirtualAResumeFailsIfItsPageKeepsThePause",
+	"later-pause-evicts-an-earlier-one": "TestVirtualRefusedPagesOfJobsEvictNoConfirmedPause",
+	"repeated-pause-loses-its-place":    "TestVirtualRefusedPagesOfJobsEvictNoConfirmedPause",
+	"unwritten-pages-of-jobs-count":     "TestVirtualAbandonedPagesOfJobsPauseNothing",
 
 	"restored-lock-outranks-a-live-cluster": "TestVirtualAWrongReformCostsNoLockBeforeItsFirstGrant",
 	"empty-cluster-outranks-restored-locks": "TestVirtualRestoredLocksOutrankAnEmptyCluster",

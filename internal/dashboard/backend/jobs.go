@@ -80,6 +80,9 @@ func (b *Backend) controlJobFor(operator, action, key string) error {
 		return diagnose.ErrNoJob
 	case errors.Is(err, base.ErrInvalid):
 		return fmt.Errorf("%w: %w", diagnose.ErrConflict, err)
+	case errors.Is(err, base.ErrLimit): // the error says whether the action has taken effect
+		log.Warn("job changed: the action has reached a limit; check the job", "operator", operator, "key", key, "cause", action, "error", err)
+		return err
 	default:
 		log.Warn("job changed: the outcome is unknown; check the job before retrying",
 			"operator", operator, "key", key, "cause", action, "error", err)

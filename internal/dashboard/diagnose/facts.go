@@ -61,7 +61,7 @@ type Facts struct {
 	LostPauses []string `json:"LostPauses,omitempty"`
 	// LostLocks lists the processes that have recently lost locks with their previous cluster.
 	LostLocks []LostLocks `json:"LostLocks,omitempty"`
-	// OmittedJobs is the number of jobs that didn't fit in the witness record.
+	// OmittedJobs is the number of jobs that the witness has no room for.
 	OmittedJobs int `json:"OmittedJobs,omitempty"`
 
 	// Replaced is when this cluster formed, if it replaced one that had failed.

@@ -20,7 +20,7 @@ func (v *Facts) pauseLasts() string {
 	case v.Durable:
 		return "The pause is stored on disk, so it survives restarts. It can be lost in a Reform."
 	case v.Witness.InUse && v.OmittedJobs > 0:
-		return "The witness record is full, so the pause may be lost if most voters stop."
+		return "The witness is full, so the pause may be lost if most voters stop."
 	case v.Witness.InUse:
 		return "The pause is stored in the witness, so it survives restarts."
 	}

@@ -34,7 +34,8 @@ const (
 	unknownVersion = "\x00"
 )
 
-var errNoLease = errors.New("the leader has no lease from the witness")
+// ErrNoLease is why a leader may not write a page.
+var ErrNoLease = errors.New("the leader has no lease from the witness")
 
 // calls tracks the Keeper's calls for pages. Keeper.mu guards it.
 type calls struct {
@@ -171,7 +172,7 @@ func (k *Keeper) confirm(ctx context.Context) error {
 
 func (k *Keeper) checkLease() error {
 	if !k.witness.HasLease() {
-		return cmp.Or(k.witness.Failure(), errNoLease)
+		return cmp.Or(k.witness.Failure(), ErrNoLease)
 	}
 	return nil
 }
@@ -260,7 +261,7 @@ func (k *Keeper) finishWrite(ctx context.Context, p *page, change uint64) error 
 // not read.
 func (k *Keeper) grow(ctx context.Context, number int) {
 	var version string
-	refusal, err := k.probe(ctx, func() (err error) { version, err = k.openPage(ctx, number); return err })
+	refusal, err := Probe(ctx, func() (err error) { version, err = k.openPage(ctx, number); return err }, k.witness.AwaitHeartbeat)
 	if err == nil && refusal == nil {
 		err = k.confirm(ctx)
 	}
@@ -292,14 +293,14 @@ func (k *Keeper) openPage(ctx context.Context, number int) (version string, err 
 	return cmp.Or(version, unknownVersion), err
 }
 
-// probe makes a call for a page that the store may refuse. It returns a failure if the witness is
+// Probe makes a call for a page that the store may refuse. It returns a failure if the witness is
 // down.
-func (k *Keeper) probe(ctx context.Context, call func() error) (refusal, failure error) {
+func Probe(ctx context.Context, call func() error, awaitHeartbeat func(context.Context) error) (refusal, failure error) {
 	for range refusedAfter {
 		if refusal = call(); refusal == nil {
 			break
 		}
-		if err := k.witness.AwaitHeartbeat(ctx); err != nil {
+		if err := awaitHeartbeat(ctx); err != nil {
 			return nil, err
 		}
 	}

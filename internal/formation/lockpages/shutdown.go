@@ -15,15 +15,15 @@ import (
 // A cluster that shuts down cleanly stores its short locks too, and the true expiry of those that
 // were being renewed. The next cluster then needn't wait for anything.
 
-// maxFlush is how long a shutdown waits for the pages. Its caller gives up after base.CallTimeout.
-const maxFlush = base.CallTimeout / 2
+// MaxFlush is how long a shutdown waits for the pages. Its caller gives up after base.CallTimeout.
+const MaxFlush = base.CallTimeout / 2
 
-// Flush stores all locks of a cluster that is about to terminate, as far as it can within maxFlush.
+// Flush stores all locks of a cluster that is about to terminate, as far as it can within MaxFlush.
 //
 // Invariant: the cluster doesn't terminate if Flush fails. The term then has yet to learn what the
 // witness stores, and the record of a clean shutdown would drop those locks.
 func (k *Keeper) Flush(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, maxFlush)
+	ctx, cancel := context.WithTimeout(ctx, MaxFlush)
 	defer cancel()
 	if err := k.awaitBook(ctx); err != nil {
 		return fmt.Errorf("the leader has not read the stored locks yet: %w", err)

@@ -67,7 +67,8 @@ func (l *leaderLoop) Lead(term *leader.Term) {
 	defer l.jobs.forget(term)
 	keeper := l.lockStore.KeeperOf(term)
 	defer l.lockStore.forget(keeper)
-	term.Go(func() { keeper.Run(ctx) }) // exits when ctx is done
+	term.Go(func() { keeper.Run(ctx) })              // exits when ctx is done
+	term.Go(func() { l.jobs.writePages(ctx, term) }) // exits when ctx is done
 	var handingOver atomic.Bool
 	var clashLog base.LogLimiter
 	for warned := false; ; {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/formation/witness/record"
+	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -86,4 +87,10 @@ func (l *Lease) Covers(cluster wire.UUID, fence uint64, ttl time.Duration) bool 
 		return false
 	}
 	return fence <= h.Ceiling && ttl <= h.SessionTTL && l.Clock.Now() < h.end
+}
+
+// covers reports whether term's cluster uses the witness, and its lease hasn't expired.
+func (l *Lease) covers(term *leader.Term) bool {
+	need, isWitnessed := term.Replica.FSM.NeedsLease()
+	return isWitnessed && l.Left(need.Cluster) > 0
 }

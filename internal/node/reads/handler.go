@@ -51,12 +51,12 @@ func answerQuery(reading leader.Reading, body []byte) ([]byte, error) {
 	return a.Encode(), nil
 }
 
-// HandleJobs handles wire.CallJobs.
-func HandleJobs(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
+// HandleJobs handles wire.CallJobs. unstored has the jobs that the witness has no room for.
+func HandleJobs(ctx context.Context, term *leader.Term, unstored jobs.Selection, body []byte) ([]byte, error) {
 	if err := term.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	return jobs.HandlePage(term.View(), body)
+	return jobs.HandlePage(term.View(), unstored, body)
 }
 
 // HandleExtend handles wire.CallExtend.

@@ -46,7 +46,7 @@ func WithoutStorage(t *testing.T) (member *distlock.Cluster) {
 // Call it in a synctest bubble.
 func WithFullWitness(t *testing.T) *distlock.Cluster {
 	t.Helper()
-	member := distlocktest.New(t, 1, func(_ int, cfg *distlock.Config) { cfg.Witness = withoutPages{distlocktest.NewWitness()} }).Member(0)
+	member := distlocktest.New(t, 1, func(_ int, cfg *distlock.Config) { cfg.Witness = WithoutPages{distlocktest.NewWitness()} }).Member(0)
 	for i := 0; ; i++ {
 		_, err := member.Lock(t.Context(), strconv.Itoa(i), distlock.Detached(time.Hour))
 		if errors.Is(err, distlock.ErrLimit) {
@@ -57,10 +57,10 @@ func WithFullWitness(t *testing.T) *distlock.Cluster {
 	}
 }
 
-// withoutPages is a witness like a Lease whose Role doesn't list the pages.
-type withoutPages struct{ distlock.Witness }
+// WithoutPages is a witness like a Lease whose Role doesn't list the pages.
+type WithoutPages struct{ distlock.Witness }
 
-func (w withoutPages) Load(ctx context.Context, name string) (record []byte, version string, err error) {
+func (w WithoutPages) Load(ctx context.Context, name string) (record []byte, version string, err error) {
 	if strings.Contains(name, ".locks-") {
 		return nil, "", errors.New("forbidden")
 	}
