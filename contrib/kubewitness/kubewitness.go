@@ -27,7 +27,7 @@
 //	  verbs: [get, patch]
 //	- apiGroups: [coordination.k8s.io]
 //	  resources: [leases]
-//	  resourceNames: [shop.locks-1, shop.locks-2] # and so on; locks.yaml lists 24
+//	  resourceNames: [shop.locks-1, shop.locks-2] # and so on; locks.yaml has the full list
 //	  verbs: [get, patch]
 //	- apiGroups: [""]
 //	  resources: [pods]

@@ -407,6 +407,9 @@ func (j *checker) witness() {
 	for i := range 24 {
 		pages = append(pages, fmt.Sprint(j.command["group"], ".locks-", i+1))
 	}
+	for i := range 8 { // for jobs
+		pages = append(pages, fmt.Sprint(j.command["group"], ".locks-", 2001+i))
+	}
 	if !reflect.DeepEqual(j.role.Rules, []rbacv1.PolicyRule{
 		{APIGroups: groups, Resources: leases, Verbs: []string{"create"}},
 		{APIGroups: groups, Resources: leases, Verbs: []string{"get", "patch"}, ResourceNames: []string{j.command["group"]}},
