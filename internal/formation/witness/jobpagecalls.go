@@ -38,11 +38,12 @@ func (j *jobFeed) withPages(r record.Record, pages [][]byte) record.Record {
 	if pages == nil {
 		return r
 	}
-	saved, missing := &r.Jobs, 0
+	saved := &r.Jobs
 	if r.Jobs == nil {
 		saved = &r.RecentJobs
 	}
-	*saved, missing = jobs.Merge(*saved, pages, r.JobPages.Digests)
+	merged, missing := jobs.Merge(*saved, pages, r.JobPages.Digests)
+	*saved = merged
 	if missing > 0 && r.OmittedJobs > 0 {
 		j.cfg.Logger.Warn("job state lost: some paused jobs start again, and some cron jobs won't catch up on missed ticks; "+
 			"pause those jobs again, and trigger those that were due during the downtime",
