@@ -43,9 +43,6 @@ func (e *entry) isStored() bool { return e.page != nil && e.page.saved >= e.need
 // isHeld reports whether e's time only starts to run when the cluster fails.
 func (e *entry) isHeld() bool { return e.Armed == 0 || e.renewal > 0 }
 
-// lasts returns for how long a stored copy of e can keep its keys locked.
-func (e *entry) lasts() time.Duration { return millis(max(e.Left, e.renewal) + e.Cooldown) }
-
 // copyAt returns what to store for e at the given time.
 func (e *entry) copyAt(now time.Time) wire.Restored {
 	l := e.Restored
