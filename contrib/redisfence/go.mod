@@ -4,7 +4,7 @@ go 1.27.0
 
 toolchain go1.27.5
 
-require github.com/godistlock/distlock v0.0.0-20270109023143-8d6d1b40ed58
+require github.com/godistlock/distlock v0.0.0-20270110091229-b75f1c18b171
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
