@@ -82,6 +82,8 @@ func newInstrument(meter metric.Meter, series string, m catalog.Entry) (metric.F
 	name := instrumentName(series)
 	help := metric.WithDescription(m.Help)
 	switch {
+	case m.Type == "counter" && strings.HasSuffix(series, "_seconds_total"):
+		return meter.Float64ObservableCounter(name, help, metric.WithUnit("s"))
 	case m.Type == "counter":
 		return meter.Float64ObservableCounter(name, help)
 	case strings.HasSuffix(series, "_seconds"):

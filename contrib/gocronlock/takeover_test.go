@@ -67,7 +67,7 @@ func TestLockerKeepsItsGapThroughARestart(t *testing.T) {
 	for name, stop := range map[string]func(*testing.T, *distlocktest.Cluster){
 		"graceful": func(t *testing.T, c *distlocktest.Cluster) { check(t, c.Member(0).Leave(t.Context())) },
 		"crash": func(_ *testing.T, c *distlocktest.Cluster) {
-			time.Sleep(100 * time.Millisecond) // the witness stores the gap just after Lock returns
+			time.Sleep(scenario.StoringTime) // the witness stores the gap just after Lock returns
 			c.Kill(0)
 		},
 	} {

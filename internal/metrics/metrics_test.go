@@ -42,8 +42,9 @@ func TestWitnessMetrics(t *testing.T) {
 	for want, w := range map[string]*Witness{
 		"": nil,
 		"in_use=0 failing=1 last_success_timestamp_seconds=0 timeout_seconds=20": {Failing: true, Timeout: 20 * time.Second},
-		"in_use=1 failing=0 last_success_timestamp_seconds=1.25 timeout_seconds=2 lease_left_seconds=1.5 takeovers_total=3": {
+		"in_use=1 failing=0 last_success_timestamp_seconds=1.25 timeout_seconds=2 lease_left_seconds=1.5 takeovers_total=3 paced_seconds_total=0.25": {
 			InUse: true, LastSuccess: time.UnixMilli(1250), Timeout: 2 * time.Second, LeaseLeft: 1500 * time.Millisecond, Takeovers: 3,
+			Paced: 250 * time.Millisecond,
 		},
 	} {
 		var all []string

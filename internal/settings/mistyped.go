@@ -113,7 +113,7 @@ func publicSecret(secret string) string {
 	case reference.MatchString(text):
 		return "is a reference to a secret store that was not resolved"
 	case encrypted.MatchString(text):
-		return "is still encrypted"
+		return "is still encrypted, and must be decrypted first"
 	case placeholder.MatchString(text), sample.MatchString(text), isFiller(text):
 		return isPlaceholder
 	}

@@ -95,9 +95,13 @@ func TestTooOldHolderGetsNoRival(t *testing.T) {
 		time.Sleep(5 * updateTTL)
 		t.Logf("with both builds: %q; the cause is logged: %t", read(history), anyLogHas(members, "too old"))
 		replace(holder)
+		limit := patience / 2
+		if s.witness != nil && from.restoresLocks() && !from.writesPages() {
+			limit += time.Minute // all keys wait for the bound in each of its heartbeats
+		}
 		select {
 		case <-granted:
-		case <-time.After(patience / 2):
+		case <-time.After(limit):
 			if to == working { // the oldest releases can't read the working tree's log
 				t.Error("the key isn't granted after the update")
 			}

@@ -4,7 +4,8 @@
 // A process that finds no pending migration skips the lock. It can therefore start during a lock
 // outage, and serve the routes that need no locks. For that, create the Cluster with
 // distlock.Start, and don't call WaitReady first. Join and WaitReady always wait for the cluster,
-// while Run only does if it needs the lock.
+// while Run only does if it needs the lock. If /startupz is your startup probe, as in the
+// Kubernetes example, a new pod still gets no traffic until locks are back.
 //
 // Migrate before you accept requests, and serve Cluster.Handler in the meantime if your service
 // must answer probes. They know nothing of the migration, so they pass while it runs. Keep traffic

@@ -2,7 +2,8 @@
 //
 // RunCron alone doesn't repeat a run whose process crashes, and misses a tick that comes due during
 // a takeover. This recipe relies on a record in your own database instead. Every three minutes, it
-// checks whether the work that is due has been recorded as done, and starts it otherwise.
+// checks whether the work that is due has been recorded as done, and starts it otherwise. Seed that
+// record before the first start.
 //
 // The cluster can't tell a crash from a partition or a pause, so a repeated run can overlap with
 // the old one. The work must therefore be idempotent, and write through a guard.

@@ -9,6 +9,8 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/formation/witness/record"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -18,6 +20,9 @@ const (
 	takeoverTime = 35 * time.Second
 	// handoverTime allows for an unlock and the next lock, and for a rival that polls.
 	handoverTime = 10 * time.Second
+	// StoringTime is how long the witness can take to store a lock that no caller waits for. The
+	// leader collects changes for a moment, and spaces out the heartbeats that they ask for.
+	StoringTime = 2*base.PollInterval + record.MinRequestedInterval
 )
 
 // DetachedRecipe is code that protects work with a Detached lock, because the work can't notice a
@@ -56,7 +61,7 @@ func (r DetachedRecipe) RunTakeovers(t *testing.T) {
 		},
 		"both replicas crash": func(c *contest) {
 			if r.IsStoredLater {
-				<-time.After(100 * time.Millisecond)
+				<-time.After(StoringTime)
 			}
 			c.Kill(holder)
 			c.Start(rival)
