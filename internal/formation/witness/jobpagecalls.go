@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/formation/lockpages"
@@ -22,13 +23,13 @@ func (j *jobFeed) loadPages(ctx context.Context, term *leader.Term) (pages [][]b
 		return nil, nil
 	}
 	pages = make([][]byte, jobs.PageCount)
-	_, err = j.probe(ctx, term, func() error {
-		return j.eachPage(jobs.PageCount, func(i int) (err error) {
-			if pages[i] == nil {
-				pages[i], _, err = j.load(ctx, i)
-			}
+	unread := pagesWhere(func(int) bool { return true })
+	_, err = j.probe(ctx, term, func() (err error) {
+		unread, err = j.eachPage(unread, jobs.PageCount, func(i int) (err error) {
+			pages[i], _, err = j.load(ctx, i)
 			return err
 		})
+		return err
 	})
 	return pages, err
 }
@@ -72,18 +73,42 @@ func (j *jobFeed) probe(ctx context.Context, term *leader.Term, call func() erro
 	})
 }
 
-// eachPage calls f with the index of each page, on the given number of goroutines. Each goroutine
-// stops at its first error, and eachPage returns one of those.
-func (j *jobFeed) eachPage(goroutines int, f func(i int) error) error {
-	errs := make([]error, goroutines)
+// pagesWhere returns the indexes of the pages that match.
+func pagesWhere(matches func(i int) bool) (indexes []int) {
+	for i := range jobs.PageCount {
+		if matches(i) {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
+}
+
+// eachPage calls f with each index, on the given number of goroutines. It repeats the calls that
+// fail for as long as others succeed, because a full database may only serve one at a time. It
+// returns the indexes that are left, and one of their errors.
+func (j *jobFeed) eachPage(indexes []int, goroutines int, f func(i int) error) (left []int, err error) {
+	for {
+		left, err = j.tryPages(indexes, goroutines, f)
+		if err == nil || len(left) == len(indexes) {
+			return left, err
+		}
+		indexes = left
+	}
+}
+
+// tryPages is one pass of eachPage. Each goroutine stops at its first error.
+func (j *jobFeed) tryPages(indexes []int, goroutines int, f func(i int) error) (left []int, _ error) {
+	var isDone [jobs.PageCount]bool
+	errs := make([]error, min(goroutines, len(indexes)))
 	var wg base.WaitGroup
-	for g := range goroutines {
+	for g := range errs {
 		j.cfg.Spawner.GoIn(&wg, func() { // exits when its calls time out
-			for i := g; i < jobs.PageCount && errs[g] == nil; i += goroutines {
-				errs[g] = f(i)
+			for n := g; n < len(indexes) && errs[g] == nil; n += goroutines {
+				errs[g] = f(indexes[n])
+				isDone[indexes[n]] = errs[g] == nil
 			}
 		})
 	}
 	wg.Wait()
-	return cmp.Or(errs...)
+	return slices.DeleteFunc(slices.Clone(indexes), func(i int) bool { return isDone[i] }), cmp.Or(errs...)
 }

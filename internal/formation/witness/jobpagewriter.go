@@ -86,7 +86,9 @@ func (w *jobPageWriter) runRound(ctx context.Context) (round jobRound, err error
 		if isEnding {
 			calls = jobs.PageCount
 		}
-		return w.eachPage(calls, func(i int) error { return w.write(ctx, i, offer.Pages[i]) })
+		changed := pagesWhere(func(i int) bool { return !bytes.Equal(w.written[i], offer.Pages[i]) })
+		_, err := w.eachPage(changed, calls, func(i int) error { return w.write(ctx, i, offer.Pages[i]) })
+		return err
 	})
 	return round, err
 }
@@ -104,12 +106,8 @@ func (w *jobPageWriter) scheduleRewrites(isEnding bool) {
 	w.wasEnding = isEnding
 }
 
-// write stores the page with the given index, unless this term has already stored that content. It
-// may run concurrently for different pages.
+// write stores the page with the given index. It may run concurrently for different pages.
 func (w *jobPageWriter) write(ctx context.Context, i int, content []byte) error {
-	if bytes.Equal(w.written[i], content) {
-		return nil
-	}
 	w.written[i] = nil
 	_, version, err := w.load(ctx, i)
 	if err != nil {
