@@ -73,9 +73,15 @@ func (f *fencedRequest) abortIfCancelled() {
 	if f.Overtaken() == nil || f.body.hasFailed.Load() {
 		return
 	}
-	if errors.Is(failWrites(f.w), http.ErrNotSupported) {
-		f.w.WriteHeader(http.StatusServiceUnavailable) // has no effect if the handler has responded
+	if !errors.Is(failWrites(f.w), http.ErrNotSupported) {
+		return
 	}
+	// A middleware hides the connection. As in httputil.ReverseProxy, only panic below a server, which
+	// recovers and breaks the response.
+	if f.ctx.Value(http.ServerContextKey) != nil {
+		panic(http.ErrAbortHandler)
+	}
+	f.w.WriteHeader(http.StatusServiceUnavailable) // has no effect if the handler has responded
 }
 
 // failWrites makes the current and all later writes of w's response fail.
