@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/formation/lockpages"
@@ -15,6 +16,10 @@ import (
 
 // This file reads the pages of jobs, for a new cluster's restore and before each write.
 
+// jobPagePatience is the least time for which a restore tries to read a page. It delays the first
+// grant if the store refuses the page, but giving up loses the page's jobs for good.
+const jobPagePatience = 3 * time.Second
+
 // loadPages returns the pages of jobs that the record refers to, or nil if there are none to
 // restore. A page that the store has lost or refuses is nil, because locks must not wait for job
 // state. loadPages only fails while the witness is down.
@@ -24,13 +29,16 @@ func (j *jobFeed) loadPages(ctx context.Context, term *leader.Term) (pages [][]b
 	}
 	pages = make([][]byte, jobs.PageCount)
 	unread := pagesWhere(func(int) bool { return true })
-	_, err = j.probe(ctx, term, func() (err error) {
+	read := func() (err error) {
 		unread, err = j.eachPage(unread, jobs.PageCount, func(i int) (err error) {
 			pages[i], _, err = j.load(ctx, i)
 			return err
 		})
 		return err
-	})
+	}
+	for began := time.Now(); err == nil && len(unread) > 0 && time.Since(began) < jobPagePatience; {
+		_, err = j.probe(ctx, term, read)
+	}
 	return pages, err
 }
 
