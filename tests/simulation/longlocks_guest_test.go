@@ -136,10 +136,12 @@ func TestVirtualLocksThatEndInRandomOrderWriteLittle(t *testing.T) {
 // onKubernetes is like withPages, for a single process whose Role allows the given number of pages.
 func onKubernetes(t *testing.T, pages int, f func(o persistent, store *pagedStore)) {
 	t.Helper()
-	store := newPagedStore()
-	store.isKubernetes = true
-	store.allow(pages)
-	withPersistent(t, 1, store, func(o persistent) { f(o, store) })
+	world.Run(t, 1, func(w *world.World) {
+		store := newPagedStore()
+		store.isKubernetes = true
+		store.allow(pages)
+		f(startPersistent(w, 1, store), store)
+	})
 }
 
 // metric returns the value of one of m's metrics, which must have a single series.

@@ -53,7 +53,7 @@ func Lock(t *testing.T, key string) *distlock.Lock {
 
 // Join starts a single-process cluster on loopback, and closes it when the test finishes.
 func Join(t *testing.T) *distlock.Cluster {
-	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Expect: 1, Insecure: true})
+	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Expect: 1, Insecure: true, DataDir: t.TempDir()})
 	Must(t, err)
 	t.Cleanup(func() { cluster.Close() })
 	return cluster
