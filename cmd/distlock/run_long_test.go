@@ -49,7 +49,9 @@ func newMachine(t *testing.T) *machine { return newMachineWithMaxState(t, 0) }
 func newMachineWithMaxState(t *testing.T, maxState int64) *machine {
 	t.Parallel()
 	const secret = "0123456789abcdef0123456789abcdef"
-	service, err := distlock.Join(distlock.Config{Name: "shop", Bind: "127.0.0.1:0", Expect: 1, Secret: secret, SessionTTL: sessionTTL, MaxState: maxState})
+	service, err := distlock.Join(distlock.Config{
+		Name: "shop", Bind: "127.0.0.1:0", Expect: 1, Secret: secret, SessionTTL: sessionTTL, MaxState: maxState, DataDir: t.TempDir(),
+	})
 	must(t, err)
 	t.Cleanup(func() { service.Close() })
 	must(t, service.WaitReady(t.Context()))

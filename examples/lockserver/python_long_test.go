@@ -45,7 +45,10 @@ func startServers(t *testing.T) (all []process) {
 	for i, web := range testport.LockServer.Pick(t, 3) {
 		child, err := subprocess.Start(subprocess.Config{
 			Args: []string{"-http", web, "-delay", delay.String()}, Log: filepath.Join(t.TempDir(), "log"),
-			Env: []string{playServer + "=1", "DISTLOCK_BIND=" + binds[i], "DISTLOCK_PEERS=" + strings.Join(binds, ","), "DISTLOCK_SESSION_TTL=3s", "DISTLOCK_INSECURE=true"},
+			Env: []string{
+				playServer + "=1", "DISTLOCK_BIND=" + binds[i], "DISTLOCK_PEERS=" + strings.Join(binds, ","), "DISTLOCK_INSECURE=true",
+				"DISTLOCK_SESSION_TTL=3s", "DISTLOCK_DATA_DIR=" + t.TempDir(), // the delay exceeds the SessionTTL
+			},
 		})
 		check(t, err)
 		t.Cleanup(func() {
