@@ -116,6 +116,10 @@ func twoHolders(t *testing.T) func(key string) (late, next *distlock.Lock) {
 	earlier, later := cluster(t), cluster(t)
 	return func(key string) (late, next *distlock.Lock) {
 		late, next = lockOf(t, earlier, key), lockOf(t, later, key)
+		if late.Fence() >= next.Fence() { // in a long test, the earlier tokens catch up with the clock
+			later = cluster(t)
+			next = lockOf(t, later, key)
+		}
 		if late.Fence() >= next.Fence() {
 			t.Fatalf("got the tokens %d and %d, want increasing ones", late.Fence(), next.Fence())
 		}

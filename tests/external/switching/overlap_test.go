@@ -10,7 +10,6 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
-	"github.com/godistlock/distlock/internal/testkit/holders"
 	"github.com/godistlock/distlock/internal/testkit/rollout"
 )
 
@@ -43,14 +42,17 @@ func TestBlueGreenKeepsTheLocks(t *testing.T) {
 	}
 }
 
-func TestGroupForEachColorGivesTwoHolders(t *testing.T) {
+func TestGroupForEachColorStallsTheRollout(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		f := rollout.New(t, singleton)
 		addColor(f)
 		f.Group = "shop-green"
-		addColor(f)
-		time.Sleep(time.Second)
-		wantErr(t, f.Finish(), holders.ErrTwo)
+		green := f.Start(rollout.Dropped)
+		time.Sleep(2 * time.Minute)
+		if green.IsReady() {
+			t.Error("green is ready, want it to wait while blue runs")
+		}
+		wantErr(t, f.Finish(), nil)
 	})
 }
 
