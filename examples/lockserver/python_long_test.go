@@ -47,7 +47,8 @@ func startServers(t *testing.T) (all []process) {
 			Args: []string{"-http", web, "-delay", delay.String()}, Log: filepath.Join(t.TempDir(), "log"),
 			Env: []string{
 				playServer + "=1", "DISTLOCK_BIND=" + binds[i], "DISTLOCK_PEERS=" + strings.Join(binds, ","), "DISTLOCK_INSECURE=true",
-				"DISTLOCK_SESSION_TTL=3s", "DISTLOCK_DATA_DIR=" + t.TempDir(), // the delay exceeds the SessionTTL
+				// The delay exceeds the SessionTTL, so it needs storage.
+				"DISTLOCK_SESSION_TTL=3s", "DISTLOCK_DATA_DIR=" + t.TempDir(),
 			},
 		})
 		check(t, err)
