@@ -95,13 +95,12 @@ func TestTooOldHolderGetsNoRival(t *testing.T) {
 		time.Sleep(5 * updateTTL)
 		t.Logf("with both builds: %q; the cause is logged: %t", read(history), anyLogHas(members, "too old"))
 		replace(holder)
-		limit := patience / 2
 		if s.witness != nil && from.restoresLocks() && !from.writesPages() {
-			limit += time.Minute // all keys wait for the bound in each of its heartbeats
+			rival.endWaitForBound() // each of the release's heartbeats has one
 		}
 		select {
 		case <-granted:
-		case <-time.After(limit):
+		case <-time.After(patience / 2):
 			if to == working { // the oldest releases can't read the working tree's log
 				t.Error("the key isn't granted after the update")
 			}

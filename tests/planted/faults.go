@@ -43,8 +43,8 @@ var faults = []fault{
 	{"short-locks-are-not-waited-out", "internal/formation/lockpages/restore.go", "\tif view.IsNew() {", "if view.IsNew() && !PLANTED {"},
 	{"short-lock-needs-its-caller", "internal/formation/lockpages/keeper.go", "if isUnannounced &&", "if !PLANTED && isUnannounced &&"},
 	{"stale-policy-skip-the-record", "internal/session/policy.go", "\t\tp.isKnown = false\n", "if !PLANTED { p.isKnown = false }\n"},
-	{"clean-end-trusts-an-old-copy", "internal/formation/witness/shutdown.go", "if err := keeper.Flush(ctx); err != nil {",
-		"old := d.state.LastSeen().Detached; if err := keeper.Flush(ctx); err != nil { if PLANTED { " +
+	{"clean-end-trusts-an-old-copy", "internal/formation/witness/shutdown.go", "saved, err := d.terminate(ctx, term, keeper)\n\tif err != nil {",
+		"old := d.state.LastSeen().Detached; saved, err := d.terminate(ctx, term, keeper); if err != nil { if PLANTED { " +
 			"_, _ = term.Propose(ctx, raftfsm.Retire{Term: term.Number}); " +
 			"d.cleanEnd.Store(&cleanEnd{cluster: endingCluster(term.View()), locks: old}); " +
 			"return d.record.withCallLock(ctx, func() error { return d.recordEnd(ctx) }) };"},
