@@ -42,7 +42,7 @@ func TestVirtualSwappedAddressesAreExplained(t *testing.T) {
 				const remedy = "running again at new addresses.*stop all processes and start them again.*Witness or DataDir"
 				for _, m := range all {
 					got := fmt.Sprint(awaitOverview(m, time.Second, remedy, "\ngone: ").Findings)
-					if contradiction := regexp.MustCompile("disconnected|reconnect|missing since").FindString(got); contradiction != "" {
+					if contradiction := regexp.MustCompile("disconnected|reconnect|Missing voters").FindString(got); contradiction != "" {
 						w.Errorf("%s has the findings %s, want no %q in them", m.Config.Name, got, contradiction)
 					}
 				}

@@ -39,7 +39,7 @@ const (
 // leaderFacts collects the facts on the leader, which must have just confirmed its leadership with
 // a barrier. committed is the log index against which followers' replication lag is measured.
 func (b *Backend) leaderFacts(ctx context.Context, term *leader.Term, committed uint64) diagnose.Facts {
-	members := b.membership.Members()
+	members := b.members()
 	v, followers := b.termFacts(term, committed, members)
 	b.addPrefixes(ctx, term, &v.Memory)
 	awaitForeign := b.probeForeignMembers(ctx, serverFactsTimeout)
@@ -89,7 +89,7 @@ func (b *Backend) termFacts(term *leader.Term, committed uint64, members []membe
 	v.MeantFew = b.isMeantFew()
 	if v.Voters.All < v.WantedVoters {
 		v.Candidate = b.membership.NextVoter(term)
-		v.FormerVoters = withoutRunning(b.history.formerVoters(), members)
+		b.addFormerVoters(&v)
 		v.MeantAlone = b.cfg.Setup.MeantAlone && b.peers.Gossip.Size() <= 1
 	}
 	b.moveToWall(&v)
@@ -136,6 +136,11 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 		}
 		row.State = diagnose.Failed
 		row.Since = v.At.Add(-silent)
+		// A process that the leader can't reach may still renew its session through another one.
+		runs := !restarted && term.HasRenewedSince(m.Name, m.Instance, row.Since.Add(leader.HeardWithin))
+		if runs {
+			row.State = string(gossip.Suspect)
+		}
 		// If the member failed before this leader's term began, only gossip knows the time of the
 		// failure.
 		if !gossip.IsLive(m) && !m.Since.IsZero() && m.Since.Before(row.Since) {
@@ -148,19 +153,12 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 		if m.Voter {
 			v.Missing = append(v.Missing, advice.Missing{
 				Name: m.Name, Addr: m.Addr, Since: row.Since, ReplacedAt: v.At.Add(membership.ReplacedAfter(term, m.Server) - silent),
-				Restarted: restarted, DiskHangs: m.DiskHangs && gossip.IsLive(m), Left: m.State == gossip.Left,
+				Restarted: restarted, DiskHangs: m.DiskHangs && gossip.IsLive(m), Left: m.State == gossip.Left, Runs: runs,
 			})
 		}
 	}
 	v.Voters = votersOf(all, answering)
 	return followers
-}
-
-// withoutRunning filters a list of process names, removing those of live members.
-func withoutRunning(names []string, members []membership.Member) []string {
-	return slices.DeleteFunc(names, func(name string) bool {
-		return slices.ContainsFunc(members, func(m membership.Member) bool { return m.Name == name && gossip.IsLive(m.Member) })
-	})
 }
 
 func votersOf(all, answering int) diagnose.Voters {
@@ -284,7 +282,7 @@ func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 			v.Members = append(v.Members, diagnose.Member{Name: m.Name, Addr: m.Addr, Role: diagnose.Voter, State: diagnose.Failed, Since: m.Since})
 		}
 	}
-	addMembers(&v, b.membership.Members())
+	addMembers(&v, b.members())
 	b.moveToWall(&v)
 	b.history.dateFailures(&v)
 	return v

@@ -9,6 +9,7 @@ import (
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -17,6 +18,11 @@ import (
 
 // failedAt estimates when m failed, which gossip has just reported.
 func (r *recorder) failedAt(m gossip.Member, now time.Time) time.Time {
+	return r.history.orFirstMissedProbe(m.Name, r.lastHeardFrom(m, now))
+}
+
+// lastHeardFrom estimates when m failed from its effect on Raft, or else from gossip's report.
+func (r *recorder) lastHeardFrom(m gossip.Member, now time.Time) time.Time {
 	at := cmp.Or(m.Since, now)
 	isServer := m.Voter || m.Standby
 	switch term, lost := r.host.Term(), r.leaderLost(); {
@@ -35,6 +41,32 @@ func (r *recorder) failedAt(m gossip.Member, now time.Time) time.Time {
 // wasLeader reports whether m led until just before gossip reported it as gone.
 func (r *recorder) wasLeader(m gossip.Member, now time.Time) bool {
 	return m.Server == r.deposed && now.Sub(r.deposedAt) < detectionTime
+}
+
+// setSuspects records when each member stopped answering gossip's probes. That is the only sign of
+// a follower's failure on another follower, until gossip confirms it seconds later.
+func (r *history) setSuspects(members []membership.Member, now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	suspects := make(map[string]time.Time)
+	for _, m := range members {
+		if since, was := r.suspects[m.Name]; was && m.State != gossip.Alive {
+			suspects[m.Name] = since
+		} else if m.State == gossip.Suspect {
+			suspects[m.Name] = now
+		}
+	}
+	r.suspects = suspects
+}
+
+// orFirstMissedProbe returns at, or when the named member became a suspect if that was earlier.
+func (r *history) orFirstMissedProbe(name string, at time.Time) time.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if since, ok := r.suspects[name]; ok && since.Before(at) {
+		return since
+	}
+	return at
 }
 
 // setFailed records when the named member failed. The zero time means that it is running.

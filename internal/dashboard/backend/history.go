@@ -23,8 +23,6 @@ const (
 	// maxRoutine limits how many starts and clean exits of NoVote processes the history keeps. Two is
 	// enough for the latest start and exit.
 	maxRoutine = 2
-
-	maxFormerVoters = 16
 )
 
 // A ring keeps the latest items. It takes no memory until it is used.
@@ -62,11 +60,12 @@ type history struct {
 	opened      time.Time // when the cluster formed
 	replaced    time.Time // when a new cluster last took over, losing all ordinary locks
 	reformed    time.Time // when this process last took part in a reform
-	voters      map[wire.UUID]bool
+	voters      int
 	votersSince time.Time // when the number of voters last changed
-	former      []string  // names of former voters, most recent first
 	// failed holds the time of the failure event of each member that is still down, by name.
 	failed map[string]time.Time
+	// suspects holds when each member that isn't alive first missed a probe, on the system clock.
+	suspects map[string]time.Time
 
 	// cluster and index identify the last Raft log entry whose events were recorded.
 	cluster wire.UUID
@@ -108,36 +107,13 @@ func (r *history) addSamples(s sample, steps int) {
 	}
 }
 
-// setVoters records the current voters. It returns the servers that have lost their vote since the
-// last call.
-func (r *history) setVoters(voters map[wire.UUID]bool, now time.Time) (dropped []wire.UUID) {
+// setVoters records the current number of voters.
+func (r *history) setVoters(n int, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(voters) != len(r.voters) {
-		r.votersSince = now
+	if n != r.voters {
+		r.voters, r.votersSince = n, now
 	}
-	for server := range r.voters {
-		if !voters[server] {
-			dropped = append(dropped, server)
-		}
-	}
-	r.voters = voters
-	return dropped
-}
-
-// addFormerVoter remembers a former voter's name. Gossip isn't enough, as it forgets dead members
-// within minutes.
-func (r *history) addFormerVoter(name string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	others := slices.DeleteFunc(r.former, func(other string) bool { return other == name })
-	r.former = slices.Insert(others[:min(len(others), maxFormerVoters-1)], 0, name)
-}
-
-func (r *history) formerVoters() []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Clone(r.former)
 }
 
 func (r *history) openedAt() time.Time {

@@ -110,7 +110,7 @@ func (b *Backend) outageByGossip() advice.Outage {
 func (b *Backend) outageOf(voters []gossip.Member, all int, answers func(gossip.Member) bool) advice.Outage {
 	o := advice.Outage{Voters: all, Durable: b.formation.Durability.ExpectsLogs()}
 	add := func(m gossip.Member, missing advice.Missing) {
-		missing.Since = b.absences.since(m, cmp.Or(b.formation.leaderLostAt(), time.Now()))
+		missing.Since = b.history.orFirstMissedProbe(m.Name, b.absences.since(m, cmp.Or(b.formation.leaderLostAt(), time.Now())))
 		o.Missing = append(o.Missing, missing)
 		o.Durable = o.Durable || m.Voter && m.Durable
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/formation/advice"
+	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
@@ -53,7 +54,7 @@ func (b *Backend) Overview(ctx context.Context) diagnose.Overview {
 func (b *Backend) Severity(term *leader.Term) int {
 	// get can't fail here, because its context is never cancelled and compute returns no error.
 	severity, _ := b.severityCache.get(context.WithoutCancel(b.ctx), func() (int, error) {
-		v, _ := b.termFacts(term, 0, b.membership.Members())
+		v, _ := b.termFacts(term, 0, b.members())
 		return b.diagnose(v).Verdict.Level.Severity(), nil
 	})
 	return severity
@@ -113,8 +114,18 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	b.ownFacts().addProblemsTo(&v)
 	v.Waiting = notNull(v.Waiting)
 	v.Jobs = notNull(v.Jobs)
-	v.Members = notNull(v.Members)
 	v.Events = notNull(mergeNotes(v.Events, b.ownNotes.list()))
+	v.Members = slices.Clone(v.Members) // b.lastFromLeader shares them
+	for i, m := range v.Members {
+		if m.Name == b.cfg.Name && m.State == diagnose.Failed { // the leader can't reach this process
+			v.Members[i].State = string(gossip.Suspect)
+		}
+	}
+	if !v.Proven || v.Voters.All < v.WantedVoters {
+		b.addFormerVoters(&v)
+		listFormerVoters(&v)
+	}
+	v.Members = notNull(v.Members)
 	h := &v.History
 	h.Step = int(step / time.Second)
 	h.Grants = notNull(h.Grants)

@@ -74,7 +74,7 @@ func (b *Backend) Run() {
 			r.recordWitness(now)
 			r.recordMembers(now)
 			r.watchSetup(now)
-			r.recordVoters(now)
+			r.history.setVoters(len(b.formation.voters()), now)
 			tick = time.After(now.Truncate(recordEvery).Add(recordEvery).Sub(now))
 		} else {
 			r = recorder{Backend: b, sampled: r.sampled}
@@ -119,18 +119,6 @@ func (r *recorder) sample(fsm *raftfsm.FSM, now time.Time) {
 		r.fsm = fsm
 		r.grants = n.Grants
 		r.gaveUp = state.GaveUp()
-	}
-}
-
-// recordVoters updates the history's set of voters, and remembers the names of servers that are no
-// longer voters.
-func (r *recorder) recordVoters(now time.Time) {
-	for _, server := range r.history.setVoters(r.formation.voters(), now) {
-		// Skip servers that aren't in the address book, since a replica replaying its log also sees
-		// voters that left long ago.
-		if r.peers.Remembers(server) {
-			r.history.addFormerVoter(r.peers.NameOf(server))
-		}
 	}
 }
 
@@ -204,6 +192,7 @@ func (r *recorder) recordMembers(now time.Time) {
 	before := r.members
 	r.gossiped = gossiped
 	r.members = onePerName(r.membership.Members())
+	r.history.setSuspects(r.members, now)
 	if before == nil {
 		return
 	}

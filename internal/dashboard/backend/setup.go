@@ -68,7 +68,11 @@ func (r *recorder) isOnLoopback() bool {
 	return r.cfg.Loopback && r.peers.Gossip.Advertised().Addr().IsLoopback()
 }
 
-func (r *recorder) hasNoPeers() bool { return r.cfg.NoSeeds && r.peers.Gossip.Size() <= 1 }
+// hasNoPeers reports whether this process has no way to find others, and has never shared its
+// cluster with other voters. If it has, its settings are right, and those voters are missing.
+func (r *recorder) hasNoPeers() bool {
+	return r.cfg.NoSeeds && r.peers.Gossip.Size() <= 1 && len(r.formation.Voters.Former()) == 0
+}
 
 // countMayVote returns the number of live processes that may vote, including this one.
 func (r *recorder) countMayVote() (n int) {

@@ -45,6 +45,8 @@ const (
 	// latestLag is the maximum age of a call counted in Reports.Latest. That field covers the reports
 	// received in the last 15 s, and a call can wait up to 5 s to be reported.
 	latestLag = 20 * time.Second
+	// minuteLag is the same for Reports.Minute.
+	minuteLag = latestLag + time.Minute
 
 	maxWorstKeys = 10
 )
@@ -267,6 +269,9 @@ func (v *Facts) failing(c *wire.CallStats) {
 	}
 	level := Warn
 	latest := v.Reports.withoutPolls(&v.Reports.Latest)
+	if v.followsOutage(latestLag) { // those calls aren't failing any more
+		latest.NoResponse = 0
+	}
 	if failedPercent(&latest) >= minPercent {
 		level = Bad
 	}
@@ -312,11 +317,7 @@ func (v *Facts) failing(c *wire.CallStats) {
 		f.Help = overtakenHelp
 	}
 	f.Text = fmt.Sprintf("%s of %s calls failed: %s.", Number(failed), Number(c.All), strings.Join(causes, "; "))
-	headline += "."
-	if v.Grace { // name the cause rather than its effect
-		headline = v.graceHeadline()
-	}
-	v.add(level, headline, f)
+	v.addBeside(level, headline+".", f)
 }
 
 // unansweredHelp explains why lock calls got neither a grant nor a place in a queue.
@@ -324,11 +325,27 @@ func (v *Facts) unansweredHelp() string {
 	switch {
 	case v.Grace:
 		return "Calls time out until the cluster starts to grant locks."
-	case v.At.Sub(v.Replaced) < seconds(v.SessionTTL)+latestLag+time.Minute:
+	case v.followsTakeover(minuteLag):
 		return "A new cluster took over, and had to wait for the previous one's locks to expire."
+	case v.followsWitnessOutage(minuteLag):
+		return "The witness was failing, so the cluster could not answer."
 	}
 	return "The cluster had no leader, or was slower than the callers' timeouts. " +
 		`If this persists, see the other findings, or search the logs for "no leader".`
+}
+
+// followsOutage reports whether the cluster has resumed its grants within the last d, after an
+// outage that has a finding of its own.
+func (v *Facts) followsOutage(d time.Duration) bool {
+	return !v.Grace && (v.followsTakeover(d) || v.followsWitnessOutage(d))
+}
+
+func (v *Facts) followsTakeover(d time.Duration) bool {
+	return v.At.Sub(v.Replaced) < seconds(v.SessionTTL)+d
+}
+
+func (v *Facts) followsWitnessOutage(d time.Duration) bool {
+	return v.WitnessOutage != nil && v.At.Sub(v.WitnessOutage.To) < d
 }
 
 // timeoutsIn returns how many of the given calls timed out waiting for k.
@@ -396,6 +413,9 @@ func (v *Facts) slowCluster(c *wire.CallStats) {
 	usual := v.Reports.Usual
 	hasSlowed := usual > 0 && median >= max(slowCluster, slowFactor*usual)
 	if c.Cluster.Count() < MinCalls || !hasSlowed && median < verySlowCluster {
+		return
+	}
+	if v.followsOutage(minuteLag) { // the calls have waited for its end
 		return
 	}
 	f := Finding{

@@ -20,7 +20,7 @@ type Facts struct {
 	NoSession  bool      `json:"-"` // the serving process has had no session in its cluster yet
 	Started    time.Time `json:"-"` // when the serving process started
 	LeaderLost time.Time `json:"-"` // when the serving process lost its leader; zero if it has one
-	LocksEnd   time.Time `json:"-"` // when held locks expire if no leader returns
+	LocksEnd   time.Time `json:"-"` // when its own locks expire if no leader returns
 	Reformed   time.Time `json:"-"` // when the serving process last took part in a reform
 	Advice     string    `json:"-"` // what the operator should do if there is no leader
 	FirstStart time.Time `json:"-"` // when the wait that follows a missing witness record ends
@@ -107,8 +107,9 @@ type Facts struct {
 	WantedVoters int       `json:"WantedVoters"`
 	VotersSince  time.Time `json:"VotersSince"` // when the number of voters last changed
 	Candidate    string    `json:"Candidate"`   // a process that can become a voter, or ""
-	// FormerVoters lists the former voters that are no longer running, most recent first.
-	FormerVoters []string `json:"FormerVoters,omitempty"`
+	// Former lists the processes that have lost their vote since the cluster last had all of its
+	// voters, and that aren't running. Of those that have left, the most recent comes first.
+	Former []advice.Missing `json:"Former,omitempty"`
 	// MeantAlone is set if the leader is the only process and was configured with Expect 1.
 	MeantAlone bool `json:"MeantAlone,omitempty"`
 	// MeantFew is set if the service has declared that it may have only one or two replicas.

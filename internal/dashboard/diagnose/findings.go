@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -56,6 +57,9 @@ func (v *Facts) noMajority() {
 	if !v.ShutOut && v.FirstStart.After(v.At) {
 		f.Text = waitHeadline(newCluster, v.clock(v.FirstStart))
 	}
+	if !v.ShutOut && v.onlyLacksWitness() {
+		f.Text = "No locks can be granted, because the witness is failing."
+	}
 	headline := f.Text
 	var missing, restarted, gone []string
 	for _, m := range v.Missing {
@@ -66,22 +70,25 @@ func (v *Facts) noMajority() {
 		if m.Restarted {
 			restarted = append(restarted, m.Name)
 		} else if len(missing) < maxNamed && isAwaited {
-			missing = append(missing, m.String())
+			missing = append(missing, m.String()+" since "+v.clock(cmp.Or(m.Since, f.Since)))
 		}
 		if !m.DiskHangs && !m.Dead {
 			gone = append(gone, m.Name)
 		}
 	}
 	if len(missing) > 0 {
-		f.Text += fmt.Sprintf(" Voters missing since %s: %s.", v.clock(f.Since), strings.Join(missing, ", "))
+		f.Text += " Missing voters: " + strings.Join(missing, ", ") + "."
 	}
 	if n := len(restarted); n > 0 {
 		f.Text += fmt.Sprintf(" %s %s again, but without the old data.", advice.Names(restarted), plural(n, "is running", "are running"))
 	}
-	if v.LocksEnd.After(v.At) {
-		f.Text += " Held locks expire at " + v.clock(v.LocksEnd) + ", unless they are detached."
-	} else if !v.LocksEnd.IsZero() {
-		f.Text += " Held locks expired by " + v.clock(v.LocksEnd) + ", unless they are detached."
+	if !v.LocksEnd.IsZero() { // other processes may have reached a leader for longer
+		verb := "expired"
+		if v.LocksEnd.After(v.At) {
+			verb = "expire"
+		}
+		end := v.LocksEnd.Add(time.Second - 1).Truncate(time.Second)
+		f.Text += fmt.Sprintf(" Locks held by %s %s by %s, unless they are detached.", v.From, verb, v.clock(end))
 	}
 	f.Text += v.whyFewVoters()
 	if v.ShutOut {
@@ -138,7 +145,7 @@ func (v *Facts) offerReform(since time.Time, gone []string) {
 		return
 	}
 	v.Gone = slices.Compact(slices.Sorted(slices.Values(gone)))
-	doubt, check := v.doubtAboutGone(since)
+	doubt, check := v.doubtAboutGone()
 	v.alarm(noLocks, Finding{
 		ID: "gone", Since: since,
 		Text: doubt + " Reform would treat " + strings.Join(v.Gone, ", ") + " as stopped.",
@@ -148,7 +155,7 @@ func (v *Facts) offerReform(since time.Time, gone []string) {
 
 // doubtAboutGone explains why the processes in v.Gone may not have stopped, and what to check. A
 // process that has restarted is reachable, so the doubt is only about the voter that it replaced.
-func (v *Facts) doubtAboutGone(since time.Time) (doubt, check string) {
+func (v *Facts) doubtAboutGone() (doubt, check string) {
 	var restarted, unreachable []string
 	for _, name := range v.Gone {
 		if slices.ContainsFunc(v.Missing, func(m advice.Missing) bool { return m.Name == name && m.Restarted }) {
@@ -158,7 +165,7 @@ func (v *Facts) doubtAboutGone(since time.Time) (doubt, check string) {
 		}
 	}
 	if len(restarted) == 0 {
-		return "Processes missing since " + v.clock(since) + " may still be running.",
+		return "The missing processes may still be running.",
 			"They may only be disconnected from " + v.From + ", so check their dashboards first."
 	}
 	n := len(restarted)
@@ -283,6 +290,8 @@ func (v *Facts) noSpareVoter() {
 			help = append(help, "Fix the disk on "+m.Name+".")
 		case strings.HasPrefix(v.Rejected, m.Addr+" ") && v.At.Sub(v.RejectedAt) <= RejectsFor:
 			help = append(help, "The process at the address of "+m.Name+" is running, but is being rejected. Correct its settings.")
+		case m.Runs || m.Name == v.From:
+			help = append(help, m.String()+" is running, but the leader "+v.Leader.Name+" can't reach it. Check the network between them.")
 		case i >= len(v.Standbys):
 			help = append(help, failed+"Start "+m.Name+" again, or another process that can vote."+check)
 		case left > 0:
@@ -422,7 +431,7 @@ func (v *Facts) fewVoters() {
 	n := v.Voters.All
 	lasts := v.At.Sub(v.VotersSince) >= fewVotersAfter
 	f := Finding{ID: "voters", Since: v.VotersSince, Text: fmt.Sprintf("The cluster has %d of %d voters.", n, v.WantedVoters)}
-	missing := v.FormerVoters[:min(len(v.FormerVoters), max(v.WantedVoters-n, 0))]
+	missing := v.lostVoters()
 	if len(missing) > 0 {
 		f.Text += " " + advice.Names(missing) + plural(len(missing), " is", " are") + " missing."
 	}
@@ -457,6 +466,28 @@ func (v *Facts) fewVoters() {
 	case n < v.WantedVoters && lasts:
 		v.inform(f)
 	}
+}
+
+// lostVoters returns the sorted names of the former voters that the cluster lacks. Those are all that
+// have failed. One that has left only counts if no other explains a vacancy, because most have
+// handed their vote to a successor.
+func (v *Facts) lostVoters() (names []string) {
+	vacancies := v.WantedVoters - v.Voters.All
+	if vacancies <= 0 {
+		return nil
+	}
+	for _, m := range v.Former {
+		if !m.Left {
+			names = append(names, m.Name)
+		}
+	}
+	for _, m := range v.Former {
+		if m.Left && len(names) < vacancies {
+			names = append(names, m.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 func (v *Facts) old() {

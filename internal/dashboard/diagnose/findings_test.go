@@ -35,18 +35,19 @@ func TestFindings(t *testing.T) {
 		v.Witness = Witness{InUse: true, Timeout: 20, LastSuccess: ago(3), LeaseLeft: left, Error: err}
 	}
 	const (
-		takeover = "all ordinary locks are lost, and a new cluster takes over automatically."
-		lacks    = " | Set Config.Witness in all processes."
-		spread   = " | Spread the processes that can vote across more machines, and give processes on the same machine the same Zone. The leader will then rebalance the voters."
-		together = "warn Locks are granted, but most voters share a machine.\none-machine warn The voters a and b share a machine. If it fails, "
+		takeover  = "all ordinary locks are lost, and a new cluster takes over automatically."
+		noWitness = "No locks can be granted, because the witness is failing."
+		lacks     = " | Set Config.Witness in all processes."
+		spread    = " | Spread the processes that can vote across more machines, and give processes on the same machine the same Zone. The leader will then rebalance the voters."
+		together  = "warn Locks are granted, but most voters share a machine.\none-machine warn The voters a and b share a machine. If it fails, "
 	)
 	const (
 		ok    = "ok Locks are granted."
 		but   = "warn Locks are granted, but "
-		none  = "bad No locks can be granted.\nno-majority bad No locks can be granted. Voters missing since "
+		none  = "bad No locks can be granted.\nno-majority bad No locks can be granted. Missing voters: "
 		alone = "bad No locks can be granted.\n" +
 			"no-majority bad shop-1 cannot reach any other process. Check their dashboards first. No locks can be granted. " +
-			"Voters missing since 14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expired by 14:01:49, unless they are detached."
+			"Missing voters: shop-2 (10.0.0.2:7950) since 14:01:41, shop-3 (10.0.0.3:7950) since 14:02:01. Locks held by shop-1 expired by 14:01:49, unless they are detached."
 		drops        = " Reform drops all locks, except some detached ones."
 		risk         = " If they are still running, a lock can have two holders after Reform." + drops
 		unknown      = " shop-1 doesn't know which locks are held."
@@ -67,21 +68,21 @@ func TestFindings(t *testing.T) {
 		"stopped by a failure": {func(v *Facts) { v.Stopped, v.Failure = true, "the disk hangs" },
 			"bad shop-1 has stopped: the disk hangs. Ask another process."},
 		"no majority": {func(v *Facts) { outage(v, 2) },
-			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expire at 14:02:17, unless they are detached." + nextStep},
+			none + "shop-2 (10.0.0.2:7950) since 14:02:09, shop-3 (10.0.0.3:7950) since 14:02:01. Locks held by shop-1 expire by 14:02:17, unless they are detached." + nextStep},
 		"gone": {func(v *Facts) { outage(v, 30); v.Missing[0].Dead = true },
-			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expired by 14:01:49, unless they are detached." + nextStep +
-				"\ngone bad Processes missing since 14:01:41 may still be running. Reform would treat shop-3 as stopped." + gone},
+			none + "shop-2 (10.0.0.2:7950) since 14:01:41, shop-3 (10.0.0.3:7950) since 14:02:01. Locks held by shop-1 expired by 14:01:49, unless they are detached." + nextStep +
+				"\ngone bad The missing processes may still be running. Reform would treat shop-3 as stopped." + gone},
 		"an isolated voter": {func(v *Facts) { outage(v, 30); v.Isolated = true },
-			alone + nextStep + "\ngone bad Processes missing since 14:01:41 may still be running. Reform would treat shop-2, shop-3 as stopped." + gone},
+			alone + nextStep + "\ngone bad The missing processes may still be running. Reform would treat shop-2, shop-3 as stopped." + gone},
 		"an isolated client": {func(v *Facts) { outage(v, 30); v.Isolated, v.Voters.Answering = true, 0 },
 			alone + nextStep + " shop-1 cannot reach any voter, so its dashboard does not offer Reform: use a surviving voter's dashboard. " +
 				"If there is none, " +
 				"list every missing process in a file named reform in the DataDir of shop-1, one name or address per line, or pass them to Cluster.Reform." + risk},
 		"a voter has restarted": {func(v *Facts) { outage(v, 29); v.Missing[0].Restarted = true },
-			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 is running again, but without the old data. Held locks expired by 14:01:50, unless they are detached." + nextStep},
+			none + "shop-3 (10.0.0.3:7950) since 14:02:01. shop-2 is running again, but without the old data. Locks held by shop-1 expired by 14:01:50, unless they are detached." + nextStep},
 		"one voter has restarted, and one is unreachable": {func(v *Facts) { outage(v, 30); v.Missing[0].Restarted = true },
-			none + "14:01:41: shop-3 (10.0.0.3:7950). shop-2 is running again, but without the old data. " +
-				"Held locks expired by 14:01:49, unless they are detached." + nextStep +
+			none + "shop-3 (10.0.0.3:7950) since 14:02:01. shop-2 is running again, but without the old data. " +
+				"Locks held by shop-1 expired by 14:01:49, unless they are detached." + nextStep +
 				"\ngone bad shop-2 restarted, but the old voter of that name may still exist. Reform would treat shop-2, shop-3 as stopped. | " +
 				"shop-3 may only be disconnected from shop-1, so check there first. Make sure that the old voters are gone for good." + risk},
 		"no cluster yet": {func(v *Facts) {
@@ -91,16 +92,16 @@ func TestFindings(t *testing.T) {
 			v.Unaccounted = []string{"b:1", "a:1"}
 		},
 			"bad No locks can be granted.\nno-majority bad No locks can be granted." + nextStep +
-				"\ngone bad Processes missing since 14:01:41 may still be running. Reform would treat a:1, b:1 as stopped." + gone + unknown},
+				"\ngone bad The missing processes may still be running. Reform would treat a:1, b:1 as stopped." + gone + unknown},
 		"the last voter to stop has not restarted": {func(v *Facts) {
 			outage(v, 30)
 			v.Stale, v.LocksEnd = time.Time{}, time.Time{}
 			v.Voters, v.WantedVoters = Voters{All: 1, Needed: 1}, 0
 			v.Missing = []advice.Missing{three}
 		},
-			none + "14:01:41: shop-3 (10.0.0.3:7950). The cluster last had only 1 voter. " +
+			none + "shop-3 (10.0.0.3:7950) since 14:02:01. The cluster last had only 1 voter. " +
 				"This is normal if its processes were stopped one at a time: each gives up its vote, so the last to stop has the latest locks." +
-				nextStep + "\ngone bad Processes missing since 14:01:41 may still be running. Reform would treat shop-3 as stopped." + gone + unknown},
+				nextStep + "\ngone bad The missing processes may still be running. Reform would treat shop-3 as stopped." + gone + unknown},
 		"the worst finding is the headline": {func(v *Facts) { v.Conflicts, v.Rejected, v.RejectedAt = []string{"shop-8", "shop-9"}, "Fix it.", v.At },
 			"bad Two clusters may grant the same locks.\n" +
 				"two-clusters bad shop-8 and shop-9 form another cluster of the same group. | " +
@@ -115,7 +116,7 @@ func TestFindings(t *testing.T) {
 			v.Leader.Since = ago(30)
 		},
 			"bad New cluster: no locks are granted yet.\ngrace-period bad New cluster: no locks are granted yet." + nextStep +
-				"\ngone bad Processes missing since 14:01:41 may still be running. Reform would treat a:1 as stopped." + gone},
+				"\ngone bad The missing processes may still be running. Reform would treat a:1 as stopped." + gone},
 		"a cluster resumes": {func(v *Facts) { v.Grace, v.Resumes = true, true }, "warn The cluster is resuming: no locks are granted yet.\n" +
 			"grace-period warn The cluster is resuming: no locks are granted yet. " +
 			"The leader is checking the listed addresses for another cluster."},
@@ -137,7 +138,7 @@ func TestFindings(t *testing.T) {
 		"a dropped voter comes before the locks that it has lost": {func(v *Facts) {
 			expired(v, 60)
 			v.Voters = Voters{All: 2, Answering: 2, Needed: 2}
-			v.FormerVoters = []string{"shop-3", "shop-0"}
+			v.Former = []advice.Missing{{Name: "shop-0", Left: true}, three}
 			v.Setup = &Setup{}
 		},
 			fragile + "2 of 3 voters. shop-3 is missing. If one fails, no locks can be granted. | " +
@@ -145,9 +146,28 @@ func TestFindings(t *testing.T) {
 				"lost warn Session of shop-3 expired; 4 locks released. | " +
 				"The process was killed, disconnected, or paused for longer than SessionTTL. " +
 				"Restart it if it is down; otherwise look for overload or a partition."},
+		"each failed voter is named, even if one has been replaced": {func(v *Facts) {
+			v.Voters, v.Former = Voters{All: 2, Answering: 2, Needed: 2}, []advice.Missing{three, two}
+		},
+			fragile + "2 of 3 voters. shop-2 and shop-3 are missing. If one fails, no locks can be granted. | " +
+				"Start shop-2 and shop-3 again, or another process that can vote."},
+		"only the last voter to leave has left a vacancy": {func(v *Facts) {
+			v.Voters, v.Former = Voters{All: 2, Answering: 2, Needed: 2}, []advice.Missing{{Name: "b", Left: true}, {Name: "a", Left: true}}
+		},
+			fragile + "2 of 3 voters. b is missing. If one fails, no locks can be granted. | Start b again, or another process that can vote."},
+		"a voter runs behind a broken link": {func(v *Facts) {
+			v.Voters.Answering, v.Missing, v.Leader.Name = 2, []advice.Missing{three}, "shop-2"
+			v.Missing[0].Runs = true
+		},
+			noSpareVoter + "shop-3 (10.0.0.3:7950) is running, but the leader shop-2 can't reach it. Check the network between them."},
+		"a red finding in the grace period": {func(v *Facts) {
+			v.Grace, v.GraceEnd, v.Setup = true, ago(-9), &Setup{Voters: 3, Unlisted: []string{"a"}}
+		},
+			"bad " + graceUntil + "\ngrace-period warn " + graceUntil +
+				"\nunlisted bad A voter is not listed: a. The cluster could split in a partition." + list},
 		"a dropped voter on loopback": {func(v *Facts) {
 			v.Voters, v.VotersSince = Voters{All: 2, Answering: 2, Needed: 2}, now
-			v.FormerVoters = []string{"shop-3"}
+			v.Former = []advice.Missing{three}
 		},
 			fragile + "2 of 3 voters. shop-3 is missing. If one fails, no locks can be granted. | " +
 				"Start shop-3 again, or another process that can vote."},
@@ -200,7 +220,7 @@ func TestFindings(t *testing.T) {
 			v.LeaderLost = ago(40)
 			v.Advice = "down"
 		},
-			"bad No locks can be granted.\nno-majority bad No locks can be granted. | Down.\nwitness bad The witness is failing on shop-1. A leader needs it."},
+			"bad " + noWitness + "\nno-majority bad " + noWitness + " | Down.\nwitness bad The witness is failing on shop-1. A leader needs it."},
 		"a takeover is overdue": {func(v *Facts) {
 			witness(v, 0, "")
 			v.Proven = false
@@ -223,7 +243,7 @@ func TestFindings(t *testing.T) {
 			ok + "\nno-witness info a has no Witness, and so cannot vote." + lacks},
 		"a takeover needs no Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Isolated = true }, alone + nextStep},
 		"a durable cluster with a witness needs Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Isolated, v.Durable = true, true },
-			alone + nextStep + "\ngone bad Processes missing since 14:01:41 may still be running. Reform would treat shop-2, shop-3 as stopped." + strings.TrimSuffix(gone, risk) +
+			alone + nextStep + "\ngone bad The missing processes may still be running. Reform would treat shop-2, shop-3 as stopped." + strings.TrimSuffix(gone, risk) +
 				" The witness allows Reform only if the missing processes have no leader." + drops},
 		"a witness prevents a split": {func(v *Facts) {
 			v.Setup = &Setup{Witness: true, Voters: 3, Unlisted: []string{"a"}, NoPeers: true}
@@ -237,7 +257,7 @@ func TestFindings(t *testing.T) {
 		"two replicas on purpose, after a rollout": {func(v *Facts) {
 			witness(v, 15, "")
 			v.Voters, v.Setup, v.MeantFew = Voters{All: 2, Answering: 2, Needed: 2}, &Setup{Witness: true}, true
-			v.FormerVoters = []string{"shop-0"}
+			v.Former = []advice.Missing{{Name: "shop-0", Left: true}}
 		}, ok},
 		"one left and a witness": {func(v *Facts) { witness(v, 15, ""); v.Voters.Answering = 2 },
 			strings.Replace(noSpareVoter, "no locks can be granted.", takeover, 1) + "The leader is new and has not heard from all voters yet."},

@@ -28,7 +28,7 @@ func (v *Facts) refusedLock() {
 	if v.RefusedLock == 0 {
 		return
 	}
-	v.alarm(grantedBut("long detached locks and cooldowns are refused"), Finding{
+	v.alarmBut("long detached locks and cooldowns are refused", Finding{
 		ID: "long-lock-refused",
 		Text: fmt.Sprintf("A call or job asked for a detached lock or cooldown of %v. It failed with ErrInvalid, "+
 			"unless it is a job whose process has a Witness or a DataDir, which waits for all voters to have one. "+
@@ -41,7 +41,7 @@ func (v *Facts) noRoom() {
 	if v.NoRoom == "" {
 		return
 	}
-	v.alarm(grantedBut("the witness has no room for long detached locks and cooldowns"), Finding{
+	v.alarmBut("the witness has no room for long detached locks and cooldowns", Finding{
 		ID:   "witness-full",
 		Text: "A long detached lock or cooldown failed with ErrLimit, because " + v.NoRoom + ".",
 		Help: "On Kubernetes, add more pages to the Role, or raise the quota if one is named above. In a database, allow the rows GROUP.locks-N. " +

@@ -29,7 +29,7 @@ type Overview struct {
 	Stale      time.Time `json:"stale,omitzero"`
 	SessionTTL float64   `json:"session_ttl_s"`
 	Verdict    Verdict   `json:"verdict"`
-	Findings   []Finding `json:"findings"` // the worst first
+	Findings   []Finding `json:"findings"` // why no locks are granted, then the worst first
 	// Gone names the missing processes that an operator must confirm as stopped in order to reform the
 	// cluster, or else UnknownHolders.
 	Gone    []string `json:"gone,omitempty"`

@@ -29,9 +29,9 @@ func (v *Facts) setup() {
 	for _, f := range v.Setup.Risks() {
 		switch f.ID {
 		case "unlisted", "expect":
-			v.unsafe("the cluster could split", f)
+			v.alarmBut("the cluster could split", f)
 		case "no-peers":
-			v.unsafe("this process has no peers and is running alone", f)
+			v.alarmBut("this process has no peers and is running alone", f)
 		case "one-machine":
 			v.warn("most voters share a machine", f)
 		default:

@@ -35,6 +35,8 @@ type Missing struct {
 	Rejects    bool      `json:"Rejects"` // the voter is up, but its secret or Group differs
 	Left       bool      `json:"Left"`    // the voter called Leave
 	Dead       bool      `json:"Dead"`    // we have proof that the server is dead
+	// Runs means that the voter is known to be running, although the leader can't reach it.
+	Runs bool `json:"Runs,omitempty"`
 	// Mapped means that the voter seems to have restarted, but a NAT or proxy keeps us from proving
 	// that its old process is dead.
 	Mapped bool `json:"Mapped"`

@@ -23,6 +23,7 @@ type Voters struct {
 	contact  *LeaderContact
 
 	records    atomic.Pointer[map[wire.UUID]gossip.Member] // by server; nil at first
+	names      atomic.Pointer[[]formerVoter]               // see Former; nil at first
 	comparedIn wire.UUID                                   // see WarnOfDifference
 }
 
@@ -43,7 +44,8 @@ func (v *Voters) Remember() {
 			}
 		}
 	}
-	for _, m := range v.Peers.Gossip.Members() {
+	members := v.Peers.Gossip.Members()
+	for _, m := range members {
 		old, found := voters[m.Server]
 		isNewer := !found || gossip.IsLive(m) || m.Instance == old.Instance
 		if votes(m) && isNewer {
@@ -52,6 +54,7 @@ func (v *Voters) Remember() {
 		}
 	}
 	v.records.Store(&voters)
+	v.rememberNames(voters, members)
 }
 
 // Remembered returns the saved details of a voter that gossip doesn't know about. If the voter's

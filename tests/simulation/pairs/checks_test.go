@@ -19,6 +19,7 @@ const checkEvery = 100 * time.Millisecond
 type pairChecker struct {
 	*pairObserver
 	votes *voteChecker
+	pages *pageChecker
 
 	majorities []*majorityWatch // of the latest event, and of an earlier one whose loss lasts
 	absence    witnessAbsence
@@ -29,7 +30,7 @@ type pairChecker struct {
 // beginChecks checks the run from now until end.
 func (p *pairRun) beginChecks() *pairChecker {
 	o := newPairObserver(p)
-	ch := &pairChecker{pairObserver: o, votes: newVoteChecker(o)}
+	ch := &pairChecker{pairObserver: o, votes: newVoteChecker(o), pages: newPageChecker(o)}
 	o.refreshProcesses()
 	for _, process := range o.processes {
 		process.startedAt = process.host.CreatedAt
@@ -72,6 +73,7 @@ func (ch *pairChecker) check() {
 	ch.checkLostLocks()
 	ch.checkWaits()
 	ch.votes.check(ch.clusterWorks())
+	ch.pages.check()
 	ch.forgetWhatIsOver()
 }
 
@@ -133,6 +135,7 @@ func (ch *pairChecker) checkWaits() {
 // cluster, that one must have restored the lock, provided that the record or the holder reports it.
 func (ch *pairChecker) end() {
 	ch.hasEnded = true
+	ch.pages.requests.Wait()
 	p := ch.run
 	c := p.Replicas[0].Cluster()
 	var err error

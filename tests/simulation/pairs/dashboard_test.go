@@ -3,45 +3,12 @@
 package pairs_test
 
 import (
-	"context"
-	"sync"
 	"time"
 
 	"github.com/godistlock/distlock/internal/testkit/verdict"
-	"github.com/godistlock/distlock/tests/simulation/swarm"
-	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// Each pair of events is also a scene for the dashboard: no outage is green, and each recovery ends
-// green. While the cluster grants locks nobody looks, because a page view costs a commit.
-
-// lookEvery is longer than an election, and than the age of a cached page.
-const lookEvery = 5 * time.Second
-
-// watchDashboard fails the test if the process of k is green in the middle of a time without
-// grants. It returns when ctx ends.
-func (m *pairMeter) watchDashboard(ctx context.Context, k *swarm.Worker) {
-	for world.SleepWithin(ctx, time.Second) {
-		if m.outageSoFar() < lookEvery || !k.WouldRun() {
-			continue
-		}
-		shown := verdict.Of(k.Cluster)
-		goesOn := world.SleepWithin(ctx, lookEvery) && m.outageSoFar() >= 2*lookEvery
-		if goesOn && shown.Colour == verdict.Green {
-			k.Host.World.Errorf("no grant for %s, but %s ago m%d showed %v", m.outageSoFar(), lookEvery, k.Host.Index, shown)
-		}
-	}
-}
-
-// outageSoFar returns the time since the last grant, or 0 before the first one.
-func (m *pairMeter) outageSoFar() time.Duration {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.lastGrant.IsZero() {
-		return 0
-	}
-	return time.Since(m.lastGrant)
-}
+// Each pair of events is also a scene for the dashboard, which must be green after the recovery.
 
 // awaitGreen waits until the dashboard of the recovered fleet warns only of what is still true.
 func (p *pairRun) awaitGreen() {
@@ -75,12 +42,4 @@ func (p *pairRun) trueWarnings() []string {
 		ids = append(ids, "one-machine")
 	}
 	return ids
-}
-
-// holdAndWatch is what each process does beside its calls, until ctx ends.
-func (m *pairMeter) holdAndWatch(ctx context.Context, k *swarm.Worker) {
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	watcher.Go(func() { m.watchDashboard(ctx, k) })
-	m.holdOwnKey(ctx, k)
 }

@@ -12,7 +12,9 @@
 //	majority_test.go   whether a majority of voters stayed connected
 //	checks_test.go     comparing the measured cost with the allowed cost
 //	votes_test.go      who must vote, and which timeout the witness record must have
-//	dashboard_test.go  what the dashboard must show
+//	pages_test.go      comparing each process's dashboard with what has happened
+//	times_test.go      whether the times that a dashboard announces come true
+//	dashboard_test.go  what the dashboard must show after the recovery
 //
 // See docs/contributing/testing.md for how to run the full table.
 package pairs

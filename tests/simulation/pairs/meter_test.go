@@ -36,12 +36,16 @@ type pairMeter struct {
 	granted    map[*swarm.Host]time.Time // the latest grant
 	asked      map[*swarm.Host]time.Time // the first call since that grant
 	losses     []*swarm.Host             // since takeLosses
+	lost       map[*swarm.Host]time.Time // the latest loss
 	outageEnds time.Time
 	cutEnds    map[*world.Replica]time.Time
 }
 
 func newPairMeter() *pairMeter {
-	return &pairMeter{granted: map[*swarm.Host]time.Time{}, asked: map[*swarm.Host]time.Time{}, cutEnds: map[*world.Replica]time.Time{}}
+	return &pairMeter{
+		granted: map[*swarm.Host]time.Time{}, asked: map[*swarm.Host]time.Time{}, lost: map[*swarm.Host]time.Time{},
+		cutEnds: map[*world.Replica]time.Time{},
+	}
 }
 
 // noteOutage takes the witness away from all processes for d.
@@ -90,7 +94,7 @@ func (m *pairMeter) noteLoss(h *swarm.Host) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	h.World.Note("m%d has lost its lock", h.Index)
-	m.losses = append(m.losses, h)
+	m.losses, m.lost[h] = append(m.losses, h), time.Now()
 	if wasCutOff := time.Since(m.cutEnds[h.Replica]) < fixture.DefaultSessionTTL; !wasCutOff {
 		m.cost.lostLocks = true
 	}
@@ -150,6 +154,20 @@ func (m *pairMeter) grantedAt(h *swarm.Host) time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.granted[h]
+}
+
+// lastGrantAt returns when any process has last got a lock, or the zero time.
+func (m *pairMeter) lastGrantAt() time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.lastGrant
+}
+
+// lostAt returns when a process of h has last lost its lock, or the zero time.
+func (m *pairMeter) lostAt(h *swarm.Host) time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.lost[h]
 }
 
 // waitsSince returns since when h has been calling in vain, or now.

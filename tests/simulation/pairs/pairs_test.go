@@ -156,13 +156,14 @@ type pairRun struct {
 	checks      *pairChecker
 	unfinished  int // the events that still go on, except dead nodes
 	isUpdating  bool
-	lastFailure time.Time
+	lastEvent   time.Time   // when the latest event began
+	lastFailure time.Time   // likewise, for the failures among them
 	brokenLinks [][2]string // between machines, the oldest first
 }
 
 func (c pairCell) play(w *world.World) {
 	plan, meter := c.plan(), newPairMeter()
-	plan.Calls, plan.Alongside = []swarm.Call{{Name: "probe", Do: meter.probe}}, meter.holdAndWatch
+	plan.Calls, plan.Alongside = []swarm.Call{{Name: "probe", Do: meter.probe}}, meter.holdOwnKey
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &pairRun{Swarm: swarm.New(ctx, w, plan), meter: meter}
 	defer p.End(cancel)
@@ -192,6 +193,7 @@ func (p *pairRun) begin(e ordinaryEvent, rng *rand.Rand) {
 	}
 	p.checks.beforeEvent()
 	p.Record("an event begins: %s", e.name)
+	p.lastEvent = time.Now()
 	if e.isFailure {
 		p.lastFailure = time.Now()
 	}
