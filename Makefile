@@ -1,6 +1,6 @@
 # Commands that CI does not run. The CI steps are in .ci/run, and no target shares a name with one.
 # "make help" prints the comments that start with "##".
-.PHONY: help repeat sweep sweep-packages planted mutants chaos flood faults fleet recipes-all bench bench-calls bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size bench-binlog bench-adapters fencing-cost screenshots tidy pin tag
+.PHONY: help repeat sweep sweep-packages planted mutants chaos flood faults fleet bench bench-calls bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size bench-binlog bench-adapters fencing-cost screenshots tidy pin tag
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -79,13 +79,6 @@ bench-scale:
 		GOMAXPROCS=1 GOMEMLIMIT=10GiB DISTLOCK_FLEET=$$n DISTLOCK_PROFILES='$(CURDIR)/bin/profiles' \
 			$(LONG) -v -run '^TestLongFleetScales$$' ./tests/simulation; \
 	done
-
-## Test examples/recipes, including MongoDB, DynamoDB, Spanner and Kafka, whose SDKs
-## are too large for CI.
-recipes-all:
-	.ci/run recipes sql-recipes
-	go -C examples/recipes/clientgo test -count=1 .
-	examples/recipes/internal/servers go -C examples/recipes test -v -count=1 -p 1 ./dynamodb ./kafka ./mongodb ./spanner
 
 ### Measurements
 

@@ -49,8 +49,8 @@ jobs:
             ~/.cache/go-build
           key: go-${{ matrix.step }}-${{ hashFiles('**/go.sum') }}
           restore-keys: go-${{ matrix.step }}-
-      - name: Install micromamba, which provides the Kubernetes API server, Valkey and Node.js
-        if: matrix.step == 'apiserver' || matrix.step == 'external' || matrix.step == 'page'
+      - name: Install micromamba, which provides the Kubernetes API server, Valkey, MongoDB and Node.js
+        if: matrix.step == 'apiserver' || matrix.step == 'external' || matrix.step == 'mongodb' || matrix.step == 'page'
         uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none

@@ -1,7 +1,6 @@
 package recipetest
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +22,6 @@ type Resource struct {
 	// Update reads the count of the lock's key and writes the changed count, using the recipe.
 	Update func(context.Context, *distlock.Lock, Change) error
 	Blocks bool // a paused transaction can block another transaction
-	Rounds int  // 1,000 by default
 }
 
 // PausedHolders pauses lock holders at random points, and checks that r accepts no stale write and
@@ -39,7 +37,8 @@ func PausedHolders(t *testing.T, r Resource) {
 	prefix := rand.Uint64() // packages that run in parallel share the guard's table
 	var key string
 	var want int64
-	rounds, rejected := cmp.Or(r.Rounds, 1000), 0
+	const rounds = 1000
+	rejected := 0
 	for round := range rounds {
 		if round%4 == 0 {
 			key, want = fmt.Sprintf("%x-%d", prefix, round), 0

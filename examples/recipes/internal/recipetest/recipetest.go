@@ -39,7 +39,7 @@ func Server(t *testing.T, variable string) string {
 	t.Helper()
 	address := os.Getenv(variable)
 	if address == "" {
-		t.Skipf("%s is not set; use make recipes-all", variable)
+		t.Skipf("%s is not set; see .ci/databases", variable)
 	}
 	return address
 }
