@@ -1,6 +1,6 @@
 # Commands that CI does not run. The CI steps are in .ci/run, and no target shares a name with one.
 # "make help" prints the comments that start with "##".
-.PHONY: help repeat sweep sweep-packages planted mutants chaos flood faults fleet bench bench-calls bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size bench-binlog bench-adapters fencing-cost screenshots tidy pin tag
+.PHONY: help repeat sweep sweep-packages planted mutants chaos flood faults fleet bench fencing-cost screenshots tidy pin tag
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -65,63 +65,25 @@ fleet:
 		DISTLOCK_MEMBERS=$$n DISTLOCK_PEERS=$$peers $(LONG) -v -run '^TestLongFleetOnOneMachine$$' ./tests/cluster; \
 	done; done
 
-## Kill the leader of DISTLOCK_MEMBERS members with a Secret, and time the
-## failover. Needs an idle Linux machine.
-bench-fleet:
-	$(LONG) -run '^$$' -bench '^BenchmarkFleetFailover$$' -benchtime 1x ./tests/cluster
-
-## Start, update and fail over fleets of SIZES members with a Secret in virtual time,
-## and print the leader's cost per member. Profiles are saved in bin/profiles.
-## 3,000 members need 12 GiB of memory.
-bench-scale:
-	mkdir -p bin/profiles
-	@set -e; for n in $(or $(SIZES),300 1000 3000); do \
-		GOMAXPROCS=1 GOMEMLIMIT=10GiB DISTLOCK_FLEET=$$n DISTLOCK_PROFILES='$(CURDIR)/bin/profiles' \
-			$(LONG) -v -run '^TestLongFleetScales$$' ./tests/simulation; \
-	done
-
 ### Measurements
 
-## Measure failover time and memory per held lock, then run the Go benchmarks.
-## BENCH passes flags, for example BENCH='-parts failover'.
+## Run the measurement that PART names. BENCH passes flags to its program or to go test,
+## as in PART=peers BENCH=-help. The parts are:
+##   core      (default) failover time, memory per held lock, and the Go benchmarks
+##   adapters  the Redis, Prometheus and OpenTelemetry adapters on small and large inputs
+##   binlog    what a SQL witness adds to MySQL's binary log. Needs micromamba or MySQL.
+##   calls     the round trips of each call, of joining and of leaving, in virtual time
+##   costs     the library's overhead at a typical size and at ten times that
+##   fleet     the failover time of DISTLOCK_MEMBERS members with a Secret. Needs an idle
+##             Linux machine.
+##   overload  clusters whose processes are busy, throttled or stopped
+##   peers     a comparison with etcd, Redis and PostgreSQL (Linux; root for the delayed
+##             links). REF adds other commits to its loopback and network parts.
+##   scale     the leader's cost per member in simulated fleets of SIZES members, with
+##             profiles in bin/profiles. 3,000 members need 12 GiB of memory.
+##   size      what the library adds to a binary and to a build. Takes no flags.
 bench:
-	go -C bench run . $(BENCH)
-	go test -run '^$$' -bench . -benchmem ./...
-
-## Count the round trips of each call, of joining and of leaving, in virtual time.
-bench-calls:
-	$(LONG) -v -parallel 1 ./tests/simulation/survey
-
-## Measure the library's overhead at a typical size and at ten times that.
-bench-costs:
-	$(LONG) -p 1 -run '^$$' -bench '^BenchmarkCost' -benchtime 1x ./distlocktest ./tests/cluster
-	$(LONG) -p 1 -v -run '^TestVirtualCostOf|^TestLeaderWithoutDescriptors' ./distlocktest ./tests/simulation ./tests/process
-
-## Compare this library with etcd, Redis and PostgreSQL (Linux; root for the delayed
-## links). REF adds other commits to the loopback and network parts. BENCH passes
-## flags: see BENCH=-help.
-bench-peers:
-	bench/peers/run $(BENCH)
-
-## Measure clusters whose processes are busy, throttled or stopped.
-bench-overload:
-	go -C bench run . -parts overload $(BENCH)
-
-## Measure how much the library and its Kubernetes setup add to a binary, and how
-## much the library adds to a build.
-bench-size:
-	bench/size/run
-	bench/size/compile
-
-## Measure what a SQL witness adds to MySQL's binary log. Needs micromamba or MySQL.
-bench-binlog:
-	.ci/databases mysql pair -- go -C bench run ./binlog $(BENCH)
-
-## Measure the Redis, Prometheus and OpenTelemetry adapters on small and large inputs.
-bench-adapters:
-	.ci/databases redis -- go -C tests/external test -run '^$$' -bench RedisInputs ./storetest
-	go -C contrib/distlockprom test -run '^$$' -bench . .
-	go -C contrib/distlockotel test -run '^$$' -bench . .
+	@.ci/bench '$(or $(PART),core)' $(BENCH)
 
 ## Measure the cost of a guard on PostgreSQL, MariaDB, SQLite, Redis and gRPC.
 fencing-cost:

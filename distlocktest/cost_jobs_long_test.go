@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// "make bench-costs" runs these measurements. They are tests, because a benchmark cannot have
-// virtual time. In real time one machine could not do the work of 300 processes.
+// "make bench PART=costs" runs these measurements. They are tests, because a benchmark cannot
+// have virtual time. In real time one machine could not do the work of 300 processes.
 
 // The ten minutes include the updates of the jobs' timers, and a renewal of each subscription.
 func TestVirtualCostOfIdleJobs(t *testing.T) {

@@ -1,6 +1,6 @@
 // Command binlog measures how much a SQLWitness adds to MySQL's binary log.
 //
-//	make bench-binlog
+//	make bench PART=binlog
 //
 // It runs three voters with the default timeouts on loopback, adds cron jobs in steps, and
 // extrapolates the log's growth at each step to a day. Nothing else may write to the server.
@@ -42,7 +42,7 @@ func main() {
 func run(ctx context.Context) error {
 	dsn := os.Getenv("DISTLOCK_TEST_PAIR1") // the server of .ci/databases that has a binary log
 	if dsn == "" {
-		return errors.New("DISTLOCK_TEST_PAIR1 is not set: run make bench-binlog")
+		return errors.New("DISTLOCK_TEST_PAIR1 is not set: run make bench PART=binlog")
 	}
 	db, err := sql.Open("mysql", dsn)
 	if err != nil {

@@ -2,7 +2,7 @@
 
 // Command peers compares this library with etcd, redsync on Redis, and PostgreSQL. It needs Linux.
 //
-//	make bench-peers
+//	make bench PART=peers
 //
 // The loopback part measures the throughput of callers that never pause. The command part times
 // "distlock run" and "etcdctl lock" as whole processes. The network part measures the latency of

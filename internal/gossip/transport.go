@@ -323,7 +323,7 @@ func (s *stream) Write(p []byte) (_ int, err error) {
 // need. Any other kind of stream message is returned unchanged.
 //
 // memberlist has encoded the whole list by then, so a hub's work for each exchange grows with the
-// fleet. Up to 300 processes, that is a small part of its work ("make bench-scale").
+// fleet. Up to 300 processes, that is a small part of its work ("make bench PART=scale").
 func (t *transport) trim(p []byte, reader Meta) []byte {
 	if reader.Instance.IsZero() {
 		return p

@@ -13,8 +13,8 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// "make bench-costs" prints the figures of these tests. In virtual time computing costs nothing, so
-// they are those of the network alone.
+// "make bench PART=costs" prints the figures of these tests. In virtual time computing costs
+// nothing, so they are those of the network alone.
 
 // bytesInASecond returns what all processes write to their streams in a second. It watches them for
 // longer than the time between two renewals.

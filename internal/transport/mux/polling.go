@@ -30,7 +30,7 @@ import (
 // (base.Lag.IsBusy). Instead they alternate between sleeping briefly and polling their socket until
 // it has input, and then read with the usual deadline. This isn't implemented on Windows.
 //
-// Simulations have no run queue, so only "make bench-overload" shows the benefit of polling.
+// Simulations have no run queue, so only "make bench PART=overload" shows the benefit of polling.
 
 const (
 	// pollsPerRunQueueLatency is how many times a reader polls its socket in the time it takes every

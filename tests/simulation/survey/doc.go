@@ -2,5 +2,5 @@
 // docs/performance.md says. Computing takes no virtual time, so a call that waits for a timer
 // stands out immediately. To see the figures:
 //
-//	make bench-calls
+//	make bench PART=calls
 package survey
