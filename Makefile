@@ -109,7 +109,7 @@ tidy:
 pin:
 	.ci/release pin
 
-## Pin the modules to VERSION, run .ci/run all (or just STEPS), and tag the modules
-## with that version. Never pushes.
+## Pin the modules to VERSION, run every CI step but fuzz (or just STEPS) with a fixed
+## seed, and tag the modules with that version. Never pushes.
 tag:
 	@.ci/release tag "$(VERSION)" $(STEPS)

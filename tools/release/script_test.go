@@ -6,6 +6,16 @@ import (
 	"testing"
 )
 
+// passingCI stands in for .ci/run.
+const passingCI = `#!/bin/sh -e
+if [ "$*" = "--list all" ]; then
+	printf '%s\n' tests fuzz release
+	exit
+fi
+test $DISTLOCK_RELEASE
+echo CI runs $* with seed $DISTLOCK_SEED
+`
+
 // A smallRepository has the script, a CI that passes, a library, and three modules that require it.
 // Its newest version is v0.2.0.
 type smallRepository struct {
@@ -16,7 +26,7 @@ type smallRepository struct {
 func newSmallRepository(t *testing.T) smallRepository {
 	r := smallRepository{t, t.TempDir(), t.TempDir()}
 	write(t, read(root, ".ci/release"), r.dir, ".ci/release")
-	write(t, "#!/bin/sh -e\ntest $DISTLOCK_RELEASE\necho CI runs $*\n", r.dir, ".ci/run")
+	write(t, passingCI, r.dir, ".ci/run")
 	write(t, "## v0.2.0\n| v0.1.0 |\n", r.dir, "CHANGELOG.md")
 	write(t, "module "+library+"\ngo 1.27.0\n", r.dir, "go.mod")
 	write(t, "package distlock\n", r.dir, "library.go")
@@ -38,16 +48,16 @@ func (r smallRepository) shell(script string) string {
 
 func TestReleaseTagsAllModules(t *testing.T) {
 	for name, c := range map[string]struct{ steps, wantSteps string }{
-		"all steps":          {"", "all"},
+		"all steps but fuzz": {"", "tests release"},
 		"only the last step": {"release", "release"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, remote := newSmallRepository(t), t.TempDir()
 			r.shell("git init --bare " + remote + "; git remote add origin " + remote)
 
-			output := r.shell(".ci/release tag v0.2.0 " + c.steps)
-			if !strings.Contains(output, "CI runs "+c.wantSteps+"\n") {
-				t.Errorf("CI has not run %s:\n%s", c.wantSteps, output)
+			output := r.shell("DISTLOCK_SEED=7 .ci/release tag v0.2.0 " + c.steps) // left over from a search
+			if !strings.Contains(output, "CI runs "+c.wantSteps+" with seed 1\n") {
+				t.Errorf("CI has not run %s with seed 1:\n%s", c.wantSteps, output)
 			}
 			r.shell(output[strings.LastIndex(output, "\n"):])
 			const want = "contrib/a/v0.2.0\ncontrib/b/v0.2.0\nv0.2.0"
