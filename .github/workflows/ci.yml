@@ -62,7 +62,7 @@ jobs:
           # Nobody reads the log of a job that passes. But kube and containers need cgroup v1, which this runner lacks.
           SKIPS: ${{ (matrix.step == 'kube' || matrix.step == 'containers') && 'report' || 'fail' }}
   # This job runs the command of the README, because .ci/run needs Linux. "passed" does not require it,
-  # because these tests have never run on a real Mac or on Windows.
+  # because releases are only verified on Linux.
   laptop:
     name: go test on ${{ matrix.system }}
     strategy:
