@@ -14,7 +14,6 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/node"
-	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/simulation/swarm"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
@@ -39,7 +38,6 @@ type page struct {
 	viewer          *pairProcess
 	node            *node.Node
 	asked, answered time.Time
-	recorded        wire.UUID // the cluster in the witness when the page was requested
 }
 
 // text returns the headline and the findings.
@@ -130,7 +128,7 @@ func (ch *pageChecker) askAll() {
 		if viewer == nil || n == nil || h.Clock.Stopped() {
 			continue
 		}
-		p := page{viewer: viewer, node: n, asked: time.Now(), recorded: ch.stored.Cluster}
+		p := page{viewer: viewer, node: n, asked: time.Now()}
 		ch.requests.Go(func() {
 			p.Overview = n.Dashboard.Overview(context.Background())
 			p.answered = time.Now()

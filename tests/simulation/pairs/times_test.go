@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/simulation/swarm"
 )
 
@@ -44,6 +45,9 @@ type timeChecker struct {
 	open      []forecast
 	running   map[*swarm.Host]*pairProcess // at the last check
 	lastFault time.Time
+
+	cluster      wire.UUID // in the witness's record
+	lastTakeover time.Time
 }
 
 // note records the forecasts on p.
@@ -74,6 +78,9 @@ func (p page) endOfSecond(text string) time.Time {
 
 func (ch *timeChecker) check() {
 	ch.followFaults()
+	if ch.stored.Cluster != ch.cluster {
+		ch.cluster, ch.lastTakeover = ch.stored.Cluster, time.Now()
+	}
 	ch.open = slices.DeleteFunc(ch.open, func(f forecast) bool {
 		isCancelled := !ch.lastFault.Before(f.page.asked.Add(-pageAge)) || f.page.viewer.cutOffAt.After(f.page.asked.Add(-pageAge))
 		if isCancelled {
@@ -107,7 +114,7 @@ func (ch *timeChecker) hasGrantedSince(p page) bool { return ch.run.meter.lastGr
 func (ch *timeChecker) grantsNothing(f forecast) bool { return !ch.hasGrantedSince(f.page) }
 
 func (ch *timeChecker) lacksTakeover(f forecast) bool {
-	return ch.stored.Cluster == f.page.recorded && !ch.hasGrantedSince(f.page)
+	return ch.lastTakeover.Before(f.page.asked.Add(-pageAge)) && !ch.hasGrantedSince(f.page)
 }
 
 // lockHasLasted reports whether the page's process has lost its lock after the announced time,
