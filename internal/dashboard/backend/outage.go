@@ -141,7 +141,8 @@ func (b *Backend) describeCandidate(m gossip.Member) advice.Missing {
 // describeVoter describes a missing voter, including whether it has restarted or its disk is hung.
 func (b *Backend) describeVoter(m gossip.Member) advice.Missing {
 	d, inMemory := b.describeMissing(m)
-	for _, later := range b.peers.Gossip.Members() {
+	// The restarted process may already belong to the cluster that has replaced ours.
+	for _, later := range slices.Concat(b.peers.Gossip.Members(), b.peers.Gossip.ForeignMembersSinceOpening()) {
 		if isRestartOf(later, m) {
 			d.Restarted = true
 			d.Dead = d.Dead || inMemory && later.Addr == m.Addr && !d.Mapped

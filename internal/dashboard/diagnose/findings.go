@@ -468,8 +468,8 @@ func (v *Facts) fewVoters() {
 	}
 }
 
-// lostVoters returns the sorted names of the former voters that the cluster lacks. Those are all that
-// have failed. One that has left only counts if no other explains a vacancy, because most have
+// lostVoters returns the sorted names of the former voters that the cluster lacks. Those are all
+// that have failed. One that has left only counts if no other explains a vacancy, because most have
 // handed their vote to a successor.
 func (v *Facts) lostVoters() (names []string) {
 	vacancies := v.WantedVoters - v.Voters.All
