@@ -3,8 +3,10 @@
 package service_test
 
 import (
+	"cmp"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock"
@@ -19,7 +21,9 @@ type ledger struct {
 	holds    map[string][]*hold
 	fences   map[string]distlock.Fence // the highest token of each exclusive key
 	servedAt map[string]time.Time      // when each kind of call last succeeded on a free key
-	longest  map[string]time.Duration  // the longest time between two such calls, since takeOutages
+	longest  map[string]time.Duration  // the longest time between two such calls, since takeOutage
+
+	longLocks atomic.Int64 // granted since takeLongLocks
 }
 
 func newLedger(w *world.World) *ledger {
@@ -65,9 +69,7 @@ func (l *ledger) end(h *hold) {
 func (l *ledger) served(kind string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if at, ok := l.servedAt[kind]; ok {
-		l.longest[kind] = max(l.longest[kind], time.Since(at))
-	}
+	l.longest[kind] = l.outageLocked(kind)
 	l.servedAt[kind] = time.Now()
 }
 
@@ -76,7 +78,17 @@ func (l *ledger) served(kind string) {
 func (l *ledger) takeOutage(kind string) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	longest := max(l.longest[kind], time.Since(l.servedAt[kind]))
+	longest := l.outageLocked(kind)
 	delete(l.longest, kind)
 	return longest
 }
+
+func (l *ledger) outageLocked(kind string) time.Duration {
+	return max(l.longest[kind], time.Since(cmp.Or(l.servedAt[kind], l.w.Began)))
+}
+
+// countLongLock records the grant of a lock that a witness has to store.
+func (l *ledger) countLongLock() { l.longLocks.Add(1) }
+
+// takeLongLocks returns the number of such grants since it was last called.
+func (l *ledger) takeLongLocks() int { return int(l.longLocks.Swap(0)) }

@@ -4,13 +4,15 @@ package service_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/service"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -25,20 +27,21 @@ const (
 
 // kind is one of the service's uses of a lock.
 type kind struct {
-	name             string
-	detached         time.Duration // the expiry, if the lock is detached
-	cooldown         time.Duration
-	limit            int // how many may hold a key
-	keys             int // how many keys the workers compete for
-	work             time.Duration
-	waitsForAWitness bool // the lock is long, so a witness must store it
+	name     string
+	detached time.Duration // the expiry, if the lock is detached
+	cooldown time.Duration
+	limit    int // how many may hold a key
+	keys     int // how many keys the workers compete for
+	work     time.Duration
+	isLong   bool // a witness must store the lock
+	kept     int  // how many locks of free keys each process holds
 }
 
 var kinds = []kind{
 	{name: "plain", limit: 1, keys: 2, work: 300 * time.Millisecond},
 	{name: "stream", detached: 8 * time.Second, limit: 1, keys: 20, work: 300 * time.Millisecond},
-	{name: "export", detached: 5 * time.Minute, limit: 1, keys: 4, work: time.Minute, waitsForAWitness: true},
-	{name: "cooldown", cooldown: 45 * time.Second, limit: 1, keys: 2, work: 2 * time.Second, waitsForAWitness: true},
+	{name: "export", detached: 5 * time.Minute, limit: 1, keys: 4, work: time.Minute, isLong: true, kept: 16},
+	{name: "cooldown", cooldown: 45 * time.Second, limit: 1, keys: 2, work: 2 * time.Second, isLong: true},
 	{name: "semaphore", limit: 2, keys: 1, work: time.Second},
 }
 
@@ -57,56 +60,46 @@ func (k kind) options() (opts []distlock.LockOption) {
 
 // process is one run of the service's program.
 type process struct {
-	*world.Member
-	ledger  *ledger
-	cluster *distlock.Cluster
-	id      string // unique among all runs
-
-	terminate context.CancelFunc // as SIGTERM does
-	workers   sync.WaitGroup
-	killedAt  atomic.Pointer[time.Time]
+	*service.Process
+	ledger *ledger
+	id     string // unique among all runs
 }
 
-// startProcess runs the program on m. It uses Start, so its calls wait for the cluster.
-func startProcess(m *world.Member, l *ledger, run int) *process {
-	ctx, terminate := context.WithCancel(context.Background())
-	p := &process{Member: m, ledger: l, cluster: m.Start(), id: fmt.Sprint(m.Config.Name, "#", run), terminate: terminate}
+// startWork starts each kind of call in a new process, and a job of each kind.
+func startWork(started *service.Process, l *ledger) {
+	p := &process{Process: started, ledger: l, id: fmt.Sprint(started.Name(), "#", started.Run)}
+	w := p.Member.World
 	for i, k := range kinds {
-		rng := m.World.RandFor(run, i)
-		p.workers.Go(func() { p.work(ctx, k, rng) })
-		p.workers.Go(func() { p.probe(ctx, k) })
+		p.Serve(func(ctx context.Context) { p.work(ctx, k, w.RandFor(p.Run, 2*i)) })
+		p.Serve(func(ctx context.Context) { p.probe(ctx, k, w.RandFor(p.Run, 2*i+1)) })
 	}
-	// These fail once the process is killed. The ledger notices a job that stops sooner.
-	p.workers.Go(func() { _ = p.cluster.RunCron(ctx, cron, distlock.Every(cronPeriod), p.tick) })
-	p.workers.Go(func() { _ = p.cluster.RunSingleton(ctx, singleton, p.lead) })
-	return p
+	p.RunJob(func(ctx context.Context) error {
+		return p.Cluster.RunCron(ctx, cron, distlock.Every(cronPeriod), p.tick)
+	})
+	p.RunJob(func(ctx context.Context) error { return p.Cluster.RunSingleton(ctx, singleton, p.lead) })
 }
 
-// shutDown stops the program gracefully, as the manual's examples do.
-func (p *process) shutDown() {
-	p.terminate()
-	signalled, cancel := context.WithCancel(context.Background())
-	cancel()
-	drain := func(context.Context) error { p.workers.Wait(); return nil }
-	if err := p.cluster.LeaveWhenDone(signalled, 25*time.Second, drain); err != nil {
-		p.World.Errorf("%s: LeaveWhenDone() = %v", p.id, err)
+// lock acquires a lock of the given kind, or returns nil. No event is a reason to refuse one.
+func (p *process) lock(ctx context.Context, k kind, key string, opts ...distlock.LockOption) *distlock.Lock {
+	l, err := p.Cluster.Lock(ctx, key, append(k.options(), opts...)...)
+	if errors.Is(err, distlock.ErrInvalid) || errors.Is(err, distlock.ErrLimit) {
+		p.Member.World.Errorf("%s: Lock(%q) = %v", p.id, key, err)
 	}
-	p.SetCluster(nil)
-}
-
-func (p *process) kill() {
-	p.killedAt.Store(new(time.Now()))
-	p.Crash()
-	p.terminate()
-	p.workers.Wait()
+	if err != nil {
+		return nil
+	}
+	if k.isLong {
+		p.ledger.countLongLock()
+	}
+	return l
 }
 
 // work competes with the other processes for k's keys.
 func (p *process) work(ctx context.Context, k kind, rng *rand.Rand) {
 	for world.SleepWithin(ctx, time.Millisecond+world.RandomDuration(rng, time.Second)) {
 		key := fmt.Sprint(k.name, "/", rng.IntN(k.keys))
-		l, err := p.cluster.Lock(ctx, key, append(k.options(), distlock.Wait(15*time.Second))...)
-		if err != nil {
+		l := p.lock(ctx, k, key, distlock.Wait(15*time.Second))
+		if l == nil {
 			continue
 		}
 		h := &hold{key: key, process: p.id, covers: p.cover(k, l)}
@@ -120,7 +113,7 @@ func (p *process) work(ctx context.Context, k kind, rng *rand.Rand) {
 		case <-lost:
 		case <-ctx.Done():
 		}
-		if p.killedAt.Load() == nil && (lost == nil || l.Err() == nil) {
+		if p.KilledAt() == nil && (lost == nil || l.Err() == nil) {
 			p.ledger.end(h)
 		}
 		p.unlock(ctx, l)
@@ -131,7 +124,7 @@ func (p *process) work(ctx context.Context, k kind, rng *rand.Rand) {
 func (p *process) cover(k kind, l *distlock.Lock) func(time.Time) bool {
 	granted := time.Now()
 	return func(now time.Time) bool {
-		killedAt := p.killedAt.Load()
+		killedAt := p.KilledAt()
 		switch {
 		case k.detached > 0:
 			return now.Before(granted.Add(k.work)) // the work goes on elsewhere, even after a crash
@@ -148,14 +141,25 @@ func (p *process) unlock(ctx context.Context, l *distlock.Lock) {
 	_ = l.Unlock(ctx) // after a failure, the key only stays locked for longer
 }
 
-// probe locks keys that nobody else uses.
-func (p *process) probe(ctx context.Context, k kind) {
+// probe locks keys that nobody else uses. Once it holds more than k.kept, it unlocks a random one.
+func (p *process) probe(ctx context.Context, k kind, rng *rand.Rand) {
+	var held []*distlock.Lock
 	for n := 0; world.SleepWithin(ctx, probeEvery); n++ {
-		if l, err := p.cluster.Lock(ctx, fmt.Sprint("free/", k.name, "/", p.id, "/", n), k.options()...); err == nil {
+		if l := p.lock(ctx, k, fmt.Sprintf("free/%s/%04d/%016d", k.name, p.Run, n)); l != nil {
 			p.ledger.served(k.name)
-			p.unlock(ctx, l)
+			held = append(held, l)
+		}
+		if len(held) > k.kept {
+			i := rng.IntN(len(held))
+			p.unlock(ctx, held[i])
+			held = slices.Delete(held, i, i+1)
 		}
 	}
+	var unlocks sync.WaitGroup
+	for _, l := range held {
+		unlocks.Go(func() { p.unlock(ctx, l) })
+	}
+	unlocks.Wait()
 }
 
 // holdJob records a run of a job, until the returned function is called or ctx is done.
