@@ -7,7 +7,6 @@ import (
 	_ "embed" // for the page's assets
 	"encoding/base64"
 	"net/http"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -28,20 +27,9 @@ type document struct {
 	etag, policy   string
 }
 
-// The browser gets the page without its comments and layout, which are a tenth of its size. These
-// patterns only match next to punctuation, where white space has no meaning. They would also match
-// inside a string, so the script has none that spans lines, and the style has none with
-// punctuation.
-var (
-	cssSpace  = regexp.MustCompile(`;?\s*([{}])\s*|([;,:])\s+`)
-	jsComment = regexp.MustCompile(`(?m)(^|[;,{]) *// .*$`)
-	jsLineEnd = regexp.MustCompile(`(?:([;,{(\[])\n|(\n))\s*`)
-)
-
 // page builds the document on first use.
 var page = sync.OnceValue(func() document {
-	style := cssSpace.ReplaceAllString(unixLines(pageCSS), "$1$2")
-	script := jsLineEnd.ReplaceAllString(jsComment.ReplaceAllString(unixLines(pageJS), "$1"), "$1$2")
+	style, script := unixLines(pageCSS), unixLines(pageJS)
 	html := strings.NewReplacer("</style>", style+"</style>", "</script>", script+"</script>").Replace(unixLines(pageHTML))
 	var gzipped bytes.Buffer
 	z, _ := gzip.NewWriterLevel(&gzipped, gzip.BestCompression) // fails only for an invalid level
