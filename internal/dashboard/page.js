@@ -3,6 +3,7 @@ const POLL_MS = 2000, TIMEOUT_MS = 3000, MAX_RETRY_MS = 8000, MAX_OPEN = 8, MAX_
 const SYMBOLS = { ok: '●', info: '●', warn: '▲', bad: '■' };
 const UNKNOWN_HOLDER = 'The holder of this detached lock is unknown, but its work may still be running.';
 const PAUSES_AFTER_REFORM = 'Paused jobs start again, unless the witness has saved the pause. Without a witness, a voter or standby that has kept running must know of it.';
+const OTHER_GROUP = 'A process with a different Group may keep running if it belongs to another service. If it is this service under another name, stop it first.';
 const LOGIN_FAILED = 'The username or password is wrong, or the login was cancelled.';
 const NO_MATCH = 'No key in use begins with this text. Search matches the exact beginning of a key, and is case-sensitive.';
 
@@ -15,6 +16,7 @@ const opened = new Map(); // the details of open rows, by key ID
 let allJobs; // the last full list of jobs, while the page shows more than the overview has
 let openJob; // the ID of the open row of a job
 const expanded = new Set(); // the lists that show all their items
+let updateDialog; // brings the open dialog up to date after a poll
 
 const $ = id => document.getElementById(id);
 const present = children => children.flat(9).filter(Boolean);
@@ -128,15 +130,27 @@ function duration(time) {
     : min < 2880 ? [part(min / 60, 'h'), part(min % 60, 'min')] : [part(h / 24, 'days'), part(h % 24, 'h')]).join(' ');
 }
 
+// The items of a list that can receive the focus.
+const LIST_ITEMS = '.row button, :is(li, tr)[tabindex]';
+
 // fold returns the items to show, and a button that shows or hides the rest. unloaded counts the
 // items that the page only requests once the list is expanded.
 function fold(noun, items, keep, unloaded = 0) {
-  const first = items.filter(keep), all = expanded.has(noun), rest = items.length - first.length + unloaded;
-  return [all ? items : first, rest && button('link', all ? `Show fewer ${noun}s` : `Show ${count(rest, `more ${noun}`)}`, () => {
+  const first = items.filter(keep);
+  const isExpanded = expanded.has(noun);
+  const rest = items.length - first.length + unloaded;
+  const toggle = ({ currentTarget: control }) => {
+    const section = control.closest('section');
+    const before = new Set(section.querySelectorAll(LIST_ITEMS));
     if (!expanded.delete(noun)) expanded.add(noun);
     render();
+    // The button moves with the end of the list, so it may now be far from what the user was reading.
+    if (isExpanded) control.scrollIntoView({ block: 'nearest' });
+    else [...section.querySelectorAll(LIST_ITEMS)].find(item => !before.has(item))?.focus();
     if (unloaded) poll();
-  })];
+  };
+  const text = isExpanded ? `Show fewer ${noun}s` : `Show ${count(rest, `more ${noun}`)}`;
+  return [isExpanded ? items : first, rest && button('link', text, toggle)];
 }
 
 const align = name => /Waiting|Gave up|Timed out|Refused|wait|Latest|Log/.test(name) ? 'number' : '';
@@ -153,8 +167,8 @@ const ancestors = node => node ? [node, ...ancestors(node.parentElement)] : [];
 // Otherwise a keyboard user would have to start again from the top of the page.
 function keepFocus(path) {
   if (!path.length || path[0].checkVisibility() || document.activeElement !== document.body) return;
-  const near = path.find(node => node.matches('tbody, section') && node.checkVisibility()) ?? $('verdict');
-  near.querySelector('h2, button').focus({ preventScroll: true });
+  const areas = [...path.filter(node => node.matches('tbody, section') && node.checkVisibility()), $('verdict')];
+  areas.map(area => area.querySelector('h2, button')).find(Boolean).focus({ preventScroll: true });
 }
 
 function render() {
@@ -188,9 +202,12 @@ function draw() {
 
 const isRefusal = error => [401, 403].includes(error?.cause?.status);
 
-// explain describes a failed request. A proxy responds with 502 or 504 if the process is gone.
+// A proxy responds with 502 or 504 if the process has not answered.
+const isFromProxy = error => [502, 504].includes(error.cause.status);
+
+// explain describes a failed request.
 function explain(error) {
-  const isGone = error.cause ? [502, 504].includes(error.cause.status) : error.name !== 'SyntaxError';
+  const isGone = error.cause ? isFromProxy(error) : error.name !== 'SyntaxError';
   return isGone ? `${view?.from ?? 'The process'} is not responding. If it has stopped, open the dashboard of another process.` : error.message;
 }
 
@@ -201,7 +218,7 @@ function findings() {
   const first = [...new Set([...kinds, ...all])].slice(0, 3);
   const [shown, more] = fold('finding', all, f => first.includes(f));
   // The key keeps a focused button from being reused for another grant.
-  return [el('ul', {}, shown.map(f => el('li', { key: `${f.id} ${f.fence} ${f.key}` }, mark(f.level), el('div', {},
+  return [el('ul', {}, shown.map(f => el('li', { key: `${f.id} ${f.fence} ${f.key}`, tabindex: -1 }, mark(f.level), el('div', {},
     el('p', {}, prose(f.text.replace(`${view.verdict.text} `, ''))), f.help && small(prose(f.help)), remedy(f))))), more];
 }
 
@@ -256,7 +273,7 @@ function graph(title, level, values, current = values.at(-1)) {
       values.length > 1 && el('polygon', { points: `0,100 ${points} ${POINTS},100` }), el('polyline', { points })));
 }
 
-const KEY_COLUMNS = ['Key', 'Held by', 'For', 'Waiting', 'Gave up on holder', 'Next'];
+const KEY_COLUMNS = ['Key', 'Held by', 'For', 'Waiting', 'Gave up on holder', 'First in queue'];
 const searching = () => browsing || $('search').value !== '';
 
 function keys() {
@@ -277,9 +294,13 @@ function keys() {
     view.stale && lastKnown(view.stale), view.waiting_partial && 'Too many waiters: some keys may be missing.',
     view.waiting.length >= MAX_KEYS && `The list stops at ${MAX_KEYS} keys. Search to find others.`,
   ]).join(' ');
+  const switchList = () => {
+    browse(!search);
+    $('keys-title').focus();
+  };
   return [
     shown.length ? table('Keys, holders and waiters', KEY_COLUMNS, shown.map(keyRow)) : empty(none),
-    foot(more, note && small(note), button('link', search ? 'Back to waiting keys' : 'List all keys in use', () => browse(!search))),
+    foot(more, note && small(note), button('link', search ? 'Back to waiting keys' : 'List all keys in use', switchList)),
   ];
 }
 
@@ -333,14 +354,15 @@ function keyDetail({ key: k, canForce, error, cursors, later }) {
       field('Where', code(h.where) || small(h.restored ? 'unknown' : 'Pass distlock.Caller() to Lock to see the line of code.')),
       h.value && field('Value', code(printable(h.value, h.value_base64))))),
     canForce && button('action bad', 'Force-unlock…', () => askForce(k, h)));
-  const turn = (text, to) => Object.assign(button('link', text, () => {
+  const turn = (text, to) => Object.assign(button('link', text, event => {
     opened.get(keyID(k)).wanted = to;
+    event.currentTarget.closest('.detail').querySelector('h3').focus();
     poll();
   }), { key: text });
   return [
     el('p', {}, code(keyName(k)), small(' · ', k.limit ? `semaphore, limit ${number(k.limit)}` : k.mode,
       k.cooldown_left_s && ` · ${cooldownLeft(k)}`, error && ` · ${error}`)),
-    holders.length && [canForce === false && offer(false), el('h3', {}, 'Holders', later && ', continued', more && ` (${number(more)} more follow)`),
+    holders.length && [canForce === false && offer(false), el('h3', { tabindex: -1 }, 'Holders', later && ', continued', more && ` (${number(more)} more follow)`),
       el('ul', {}, holders.map(holder))],
     (later || more) && el('div', { class: 'offer', key: 'pages' },
       later && turn('Previous holders', cursors.slice(0, -1)), more && turn('Next holders', [...cursors, holders.at(-1).fence])),
@@ -358,7 +380,7 @@ function calls() {
     : fact(`Median in the ${name}`, '–');
   const line = k => {
     const cells = [number(k.gave_up + (k.interrupted ?? 0)), number(k.refused), ms(k.longest_wait_ms), clock(k.last)];
-    return el('tr', { key: keyID(k) },
+    return el('tr', { key: keyID(k), tabindex: -1 },
       el('th', { scope: 'row' }, el('b', { title: keyName(k) }, breakable(label(k, shown))), ' ', k.election && el('span', { class: 'role' }, 'possible election')),
       columns.slice(1).map((name, i) => el('td', { class: align(name), 'data-label': name }, cells[i])));
   };
@@ -367,7 +389,12 @@ function calls() {
 }
 
 const JOB_COLUMNS = ['Job', 'Runs on', 'Last run', 'Last success', 'Next tick'];
-const JOB_RESULTS = { pause: 'The job is paused.', resume: 'The job is resumed.', trigger: 'The job runs as soon as no other run is active.' };
+// The results are in the past tense, so that they stay true for as long as the dialog is open.
+const JOB_RESULTS = {
+  pause: 'The job has been paused.',
+  resume: 'The job has been resumed.',
+  trigger: 'The job has been triggered.',
+};
 
 function jobs() {
   const listed = new Set(view.jobs.map(keyID)), rest = allJobs?.jobs?.filter(j => !listed.has(keyID(j))) ?? [];
@@ -410,9 +437,7 @@ function jobRow(j, _, list) {
 
 function jobDetail(j) {
   const { last } = j, cron = j.kind === 'cron';
-  const action = (verb, endpoint, text) => button('action info', `${verb}…`,
-    () => ask(`${verb} ${shorten(keyName(j))}`, { endpoint, params: keyParam('key', j), done: JOB_RESULTS[endpoint], sent: () => focusRow('jobs', j) },
-      el('dl', {}, field('Job', code(keyName(j)))), el('p', {}, text)));
+  const action = (verb, endpoint, text) => button('action info', `${verb}…`, () => askJob(j, verb, endpoint, text));
   return [
     el('p', {}, code(keyName(j)), small(' · ', j.shards ? `${j.runs ?? 0} of ${count(j.shards, 'shard')} running` : j.kind)),
     el('dl', {}, j.running.length && field('Runs on', prose(`${j.running.join(', ')}${j.more_running ? ', …' : ''} since ${clock(j.since)}`)),
@@ -427,7 +452,7 @@ function jobDetail(j) {
 
 function events() {
   const [shown, more] = fold('event', view.events, (e, i) => i < 10);
-  const item = e => el('li', { key: e.at }, el('time', { title: e.at }, clock(e.at, 5)), mark(e.level), el('p', {}, prose(e.text)));
+  const item = e => el('li', { key: e.at, tabindex: -1 }, el('time', { title: e.at }, clock(e.at, 5)), mark(e.level), el('p', {}, prose(e.text)));
   return [shown.length ? el('ol', {}, shown.map(item)) : empty('No events yet.'), foot(more)];
 }
 
@@ -436,7 +461,7 @@ function members() {
   const { all, alive } = view.clients, listed = view.members.filter(m => m.role === 'client').length;
   const line = m => {
     const leads = m.name === view.leader?.name, up = m.state === 'alive';
-    return el('tr', { key: m.name },
+    return el('tr', { key: m.name, tabindex: -1 },
       el('th', { scope: 'row' }, el('b', {}, member(m.name)), ' ', el('span', { class: `role ${leads ? 'info' : ''}` }, leads ? 'leader' : m.role)),
       el('td', {}, state({ alive: 'ok', failed: 'bad', left: 'info' }[m.state] ?? 'warn', m.state), !up && m.since && small(` since ${clock(m.since)}`)),
       el('td', {}, small(code(m.addr), m.zone && [' · ', prose(m.zone)])),
@@ -446,43 +471,113 @@ function members() {
     foot(all && small(alive < all && `${number(alive)} of `, `${count(all, 'client')} alive`, listed < all && `. The list stops at ${listed}.`), more)];
 }
 
-// askForce sends the fence that the page shows now, even if the page changes behind the dialog.
-function askForce(k, h) {
-  const name = holderName(h), who = name ?? 'the holder';
-  const others = h.other_keys ?? [], all = 1 + others.length + (h.more_keys ?? 0);
-  const next = k.holders.length > 1 ? 'Only this grant is revoked' : k.next.length ? `${k.next[0]} is next` : 'The key becomes free';
-  const when = name ? `, at the latest when ${name}'s session expires (${view.session_ttl_s} s)` : '';
-  const outcome = h.cooldown_s
-    ? `A cooldown of ${duration(h.cooldown_s)} begins${when}, and can't be cut short. ${next}${k.holders.length > 1 ? '' : ' after that'}.`
-    : `${next}${when}.`;
-  const sent = () => {
-    if (!opened.has(keyID(k))) open(k);
-    focusRow('keys', k);
+function askJob(j, verb, endpoint, text) {
+  const action = {
+    endpoint,
+    params: keyParam('key', j),
+    done: JOB_RESULTS[endpoint],
+    news: () => jobNews(j, endpoint),
+    sent: () => focusRow('jobs', j),
   };
-  ask(`Force-unlock ${shorten(keyName(k))}`, { endpoint: 'unlock', params: { ...keyParam('key', k), fence: h.fence }, sent },
-    el('dl', {}, field(all > 1 ? 'Keys' : 'Key', code(keyName(k)), others.map(key => el('p', {}, code(printable(key)))),
-      h.more_keys && el('p', {}, `and ${count(h.more_keys, 'more key')}`)), field('Fence', code(`${h.fence}`))),
-    all > 1 && el('p', {}, el('b', {}, `One LockAll call acquired these ${all} keys, so the holder loses all of them.`)),
-    el('p', {}, prose(`${name ? `${name} must stop using the lock.` : UNKNOWN_HOLDER} ${outcome}`)),
-    el('p', {}, prose(`If ${who} is paused or ignores its context, it may still write later; only a fencing token check can reject that write.`)));
+  ask(`${verb} ${shorten(keyName(j))}`, action, el('dl', {}, field('Job', code(keyName(j)))), el('p', {}, text));
 }
+
+// lastStart returns when the latest run of j started, or 0 if none is known.
+const lastStart = j => Math.max(new Date(j.since ?? 0), new Date(j.last?.process ? j.last.started : 0));
+
+// jobNews says whether the job is now in the state that endpoint asks for. before is the job as it
+// was when the dialog opened.
+function jobNews(before, endpoint) {
+  const j = [...view.jobs ?? [], ...allJobs?.jobs ?? []].find(other => keyID(other) === keyID(before));
+  if (!j) return null;
+  if (endpoint === 'trigger' && lastStart(j) > lastStart(before)) return `A run started at ${clock(lastStart(j))}.`;
+  const hasEffect = { pause: j.paused, resume: !j.paused, trigger: j.triggered }[endpoint];
+  if (!hasEffect) return null;
+  const caveat = view.witness?.error ? ' The witness is failing, so a new cluster may not know of this.' : '';
+  return JOB_RESULTS[endpoint] + caveat;
+}
+
+// askForce sends the fence that the page shows now, even if the page changes behind the dialog.
+//
+// The dialog only says what becomes of the grant. Who gets the key can't be known in advance: a
+// waiter may give up, or be a LockAll that also waits for another key.
+function askForce(k, h) {
+  const name = holderName(h);
+  const others = h.other_keys ?? [];
+  const all = 1 + others.length + (h.more_keys ?? 0);
+  const outcome = present([
+    name ? `${name} must stop using the lock.` : UNKNOWN_HOLDER,
+    h.member ? `Its grant ends once it is notified, or when its session expires (${view.session_ttl_s} s).` : 'The grant ends without waiting for that work.',
+    h.cooldown_s && `A cooldown of ${duration(h.cooldown_s)} begins then, and can't be cut short.`,
+    k.holders.length > 1 && 'Other holders keep their grants.',
+  ]).join(' ');
+  const action = {
+    endpoint: 'unlock',
+    params: { ...keyParam('key', k), fence: h.fence },
+    news: () => grantNews(k, h.fence),
+    sent: () => {
+      if (!opened.has(keyID(k))) open(k);
+      focusRow('keys', k);
+    },
+  };
+  ask(`Force-unlock ${shorten(keyName(k))}`, action,
+    el('dl', {},
+      field(all > 1 ? 'Keys' : 'Key', code(keyName(k)), others.map(key => el('p', {}, code(printable(key)))),
+        h.more_keys && el('p', {}, `and ${count(h.more_keys, 'more key')}`)),
+      field('Fence', code(`${h.fence}`))),
+    all > 1 && el('p', {}, el('b', {}, `One LockAll call acquired these ${all} keys, so the holder loses all of them.`)),
+    el('p', {}, prose(outcome)),
+    el('p', {}, prose(`If ${name ?? 'the holder'} is paused or ignores its context, it may still write later; only a fencing token check can reject that write.`)));
+}
+
+// grantNews says whether the grant of k with this fence has been revoked or has ended. It asks the
+// leader, because the overview only lists the first holders of keys that have waiters.
+async function grantNews(k, fence) {
+  const page = view.proven && await getList('keys', { ...keyParam('prefix', k), limit: 1, after_fence: fence - 1 });
+  if (!page?.keys) return null;
+  const { holders = [], more_holders: more } = page.keys.find(other => keyID(other) === keyID(k)) ?? {};
+  const holder = holders.find(h => h.fence >= fence);
+  if (holder?.fence === fence) return holder.revoked ? 'This grant has been revoked.' : null;
+  // A leader of an older release ignores after_fence, so the grant may be among those that follow.
+  return holder || !more ? 'No holder has this fencing token any more.' : null;
+}
+
+// Reform lists a known member by its name, and any other process by its address. Only the latter
+// can belong to another service.
+const isAddress = name => /:\d+$/.test(name);
+
+const confirmation = (value, text) => el('label', {}, el('input', { type: 'checkbox', name: 'gone', value, required: '' }), text);
 
 function askReform() {
-  const { gone } = view, many = gone.length > 1;
-  ask(`Reform ${view.group}`, { endpoint: 'reform' },
-    el('p', {}, `You confirm that ${join(gone)} ${many ? 'are' : 'is'} gone for good. `,
-      'All locks will be lost, except detached ones that the witness or a remaining process knows of.',
-      !view.witness?.in_use && ` If ${many ? 'one of them' : 'it'} is still running, two processes may hold the same lock.`),
+  const { gone } = view;
+  const many = gone.length > 1;
+  const hasAddresses = gone.some(isAddress);
+  const claim = hasAddresses
+    ? `You confirm that ${many ? 'each of ' : ''}${join(gone)} is gone for good, or belongs to another service.`
+    : `You confirm that ${join(gone)} ${many ? 'are' : 'is'} gone for good.`;
+  ask(`Reform ${view.group}`, { endpoint: 'reform', news: () => reformNews(gone) },
+    el('p', {}, claim, ' All locks will be lost, except detached ones that the witness or a remaining process knows of.',
+      !view.witness?.in_use && ` If ${many ? 'one of them' : 'it'} still runs this service, two processes may hold the same lock.`),
+    hasAddresses && el('p', {}, OTHER_GROUP),
     el('p', {}, PAUSES_AFTER_REFORM),
     el('p', {}, el('b', {}, `${view.from} cannot tell a dead process from a broken network. `),
-      'Check each machine first. If the dashboard on any process says that locks are granted, fix the network instead.'),
-    gone.map(value => el('label', {}, el('input', { type: 'checkbox', name: 'gone', value, required: '' }), `${value} is gone for good`)));
+      'Check each machine first. If any dashboard of this service says that locks are granted, fix the network instead.'),
+    gone.map(name => confirmation(name, `${name} is gone for good${isAddress(name) ? ', or belongs to another service' : ''}`)));
 }
 
-const askGiveUp = () => ask(`Reform ${view.group}`, { endpoint: 'reform' },
-  el('p', {}, 'The cluster will stop waiting for the detached locks and cooldowns that it does not know. It keeps all other locks.'),
-  el('p', {}, el('b', {}, 'If one of their holders is still working, two processes may hold the same lock.')),
-  el('label', {}, el('input', { type: 'checkbox', name: 'gone', value: view.gone[0], required: '' }), 'The work under those locks has stopped'));
+function askGiveUp() {
+  const { gone } = view;
+  ask(`Reform ${view.group}`, { endpoint: 'reform', news: () => reformNews(gone) },
+    el('p', {}, 'The cluster will stop waiting for the detached locks and cooldowns that it does not know. It keeps all other locks.'),
+    el('p', {}, el('b', {}, 'If one of their holders is still working, two processes may hold the same lock.')),
+    confirmation(gone[0], 'The work under those locks has stopped'));
+}
+
+// reformNews says whether the page has stopped asking for the confirmation of these names.
+function reformNews(gone) {
+  if (!view.gone) return `Reform is not offered now. ${view.verdict.text}`;
+  return String(view.gone) === String(gone) ? null : 'The list of missing processes has changed. Close this dialog to see it.';
+}
 
 const askLogin = () => ask('Log in', { endpoint: 'login' },
   el('p', {}, 'Config.Operator has not authorized you. Your browser will prompt for a username and password. If the service has its own login, use that.'));
@@ -493,13 +588,44 @@ function focusRow(section, k) {
   [...$(section).querySelectorAll('tbody')].find(body => body.key === keyID(k))?.querySelector('button').focus();
 }
 
+// post sends the form of a dialog. It returns the level and text of the result, or null after a
+// success. isUnknown is set if the action may or may not have taken effect.
+async function post(endpoint, body) {
+  const isLogin = endpoint === 'login';
+  try {
+    // A login has no timeout, because it waits for a person to type.
+    const answer = await request(endpoint, {}, { method: 'POST', body, ...isLogin && { signal: null } });
+    if (answer.status === 204) return null;
+    const now = +new Date(view.at) + Date.now() - received;
+    return { level: 'info', text: `As of ${clock(now)}, ${await answer.text()}`, isUnknown: true };
+  } catch (error) {
+    if (!error.cause) return { level: 'bad', text: 'No answer. The outcome is unknown.', isUnknown: true };
+    if (isLogin && error.cause.status === 401) return { level: 'bad', text: `${LOGIN_FAILED} Reason: ${error.message}` };
+    return { level: 'bad', text: error.message, isUnknown: isFromProxy(error) };
+  }
+}
+
 // ask opens a dialog that posts params to endpoint. After a success it shows done, or else closes.
 // If the request was sent, closing the dialog calls sent.
-function ask(action, { endpoint, params = {}, done, sent }, ...content) {
-  const result = el('p', { role: 'alert' }), login = endpoint === 'login', opener = ancestors(document.activeElement);
+//
+// The cluster moves on while the dialog is open. After each poll, news returns a sentence about
+// what has become of the dialog's subject, or null. The dialog shows that before the request is
+// sent, and in place of an unknown outcome.
+function ask(action, { endpoint, params = {}, done, news, sent }, ...content) {
+  const result = el('p', { role: 'alert' });
+  const opener = ancestors(document.activeElement);
   const submit = el('button', { class: `action ${/unlock|reform|pause/.test(endpoint) ? 'bad' : 'info'}` }, action);
   const cancel = button('action', 'Cancel', () => $('dialog').close());
-  let isSent;
+  let isSent = false;
+  let outcome; // what post has returned, or its equivalent for a success
+
+  const showsNews = () => news && (!isSent || outcome?.isUnknown);
+  const show = shown => patch(result, shown && state(shown.level, shown.text));
+  updateDialog = async () => {
+    const text = showsNews() && await news();
+    if (showsNews()) show(text ? { level: 'info', text } : outcome);
+  };
+
   const onsubmit = async event => {
     event.preventDefault();
     const body = new URLSearchParams([...Object.entries(params), ...new FormData(event.target)]);
@@ -510,21 +636,16 @@ function ask(action, { endpoint, params = {}, done, sent }, ...content) {
     patch(result, 'Waiting…');
     result.tabIndex = -1;
     result.focus();
-    try {
-      const answer = await request(endpoint, {}, { method: 'POST', body, ...login && { signal: null } }); // a person types
-      if (answer.status !== 204) patch(result, state('info', await answer.text()));
-      else if (done) patch(result, state('ok', done));
-      else if (result.isConnected) $('dialog').close();
-    } catch (error) {
-      const text = error.cause ? error.message : 'No answer. The outcome is unknown.';
-      patch(result, state('bad', login && error.cause?.status === 401 ? `${LOGIN_FAILED} Reason: ${text}` : text));
-      submit.disabled = !login;
-    }
+    outcome = await post(endpoint, body) ?? (done && { level: 'ok', text: done });
+    if (outcome) show(outcome);
+    else if (result.isConnected) $('dialog').close();
+    submit.disabled = endpoint !== 'login'; // only a login can be tried again
     poll();
   };
   $('dialog').replaceChildren(el('form', { onsubmit }, el('h2', { id: 'question' }, `${action}?`), content, result, el('div', {}, cancel, submit)));
   $('dialog').onclose = () => {
     if ($('dialog').open) return; // the event belongs to an earlier dialog
+    updateDialog = null;
     if ($('dialog').contains(document.activeElement)) document.activeElement.blur();
     if (isSent) sent?.();
     keepFocus(opener);
@@ -620,6 +741,7 @@ async function poll() {
     retry = POLL_MS;
     await loadKeys();
     await loadJobs();
+    await updateDialog?.();
   } catch (error) {
     if (failure) retry = Math.min(2 * retry, MAX_RETRY_MS);
     failure = error;

@@ -280,7 +280,7 @@ scene('actions', 'an operator forces a lock by keyboard', async page => {
   await button(page, 'Force-unlock…', '.detail').waitFor();
   await page.keyboard.press('Tab');
   await page.keyboard.press('Enter');
-  await see(page, 'dialog', 'shop-2 must stop using the lock. shop-3 is next, at the latest when shop-2\'s session expires (10 s).');
+  await see(page, 'dialog', 'shop-2 must stop using the lock. Its grant ends once it is notified, or when its session expires (10 s).');
   await inspect(page, 'force-dialog');
   await page.keyboard.press('Tab');
   assert.equal(await page.innerText(':focus'), 'Force-unlock sku-42');
@@ -304,7 +304,7 @@ async function confirm(page, endpoint, want, submit, change = form => form) {
   await page.evaluate('void (AbortSignal.timeout = () => {})');
   const [answer] = await Promise.all([page.waitForResponse(`**/${endpoint}`), submit()]);
   assert.equal(answer.status(), want);
-  if (want === 204 && endpoint === 'pause') await see(page, '[role=alert]', 'The job is paused.');
+  if (want === 204 && endpoint === 'pause') await see(page, '[role=alert]', 'The job has been paused.');
   else if (want === 204) await page.locator('dialog').waitFor({ state: 'hidden' });
   else await see(page, '[role=alert]', `(${want})`);
 }
@@ -545,7 +545,7 @@ scene('operations', 'a confirmation shows the whole key and token, also on a sma
 scene('operations', 'a cooldown is named, and the focus stays in its row', async page => {
   await button(page, 'payout').click();
   await button(page, 'Force-unlock…').click();
-  await see(page, 'dialog', /A cooldown of 10 min begins.*shop-3 is next after that/);
+  await see(page, 'dialog', 'A cooldown of 10 min begins then');
   await confirm(page, 'unlock', 204, () => button(page, 'Force-unlock payout').click());
   await see(page, '[data-label="Held by"]', /cooldown, (10 min|9 min \d+ s) left/);
   assert.equal(await page.innerText(':focus'), 'payout');
@@ -577,11 +577,12 @@ scene('operations', 'the last of 201 shared holders can be force-unlocked', asyn
   for (const [turn, last] of [['Next', 200], ['Previous', 100], ['Next', 200], ['Next', 201]]) {
     await button(page, `${turn} holders`).click();
     await see(page, '.holder:last-child', `reader ${last}`);
+    assert.match(await page.innerText(':focus'), /^Holders/);
   }
   await see(page, '#keys .row', 'shop-1 +200');
   await page.locator('#keys').screenshot({ path: 'screenshots/last-holders-1280-light.png' });
   await button(page, 'Force-unlock…', '.detail').click();
-  await see(page, 'dialog', 'Only this grant is revoked');
+  await see(page, 'dialog', 'Other holders keep their grants');
   await confirm(page, 'unlock', 204, () => button(page, 'Force-unlock catalog').click());
   await see(page, '#keys .row', 'shop-1 +199');
   await see(page, '.holder:last-child', 'reader 100');
@@ -598,6 +599,7 @@ scene('operations', 'the focus stays nearby when Escape removes its row', async 
 
 scene('operations', 'the last of 67 jobs can be paused', async page => {
   await button(page, 'Show 59 more jobs').click();
+  assert.equal(await page.innerText(':focus'), 'job-08');
   await button(page, 'job-66').click();
   await button(page, 'Pause…').click();
   await see(page, 'dialog', 'neither a DataDir nor a witness, so the pause is lost');
@@ -640,6 +642,179 @@ scene('invented', 'a second click or key press leaves the result of an action', 
     }
   }
   assert.equal(posts, 4);
+}, fakeTimers);
+
+// The first waiter may be a LockAll that also waits for another key, or may give up.
+scene('invented', 'the page promises the key to nobody', async page => {
+  for (const next of [['shop-7'], []]) {
+    await changeOverview(page, json => {
+      json.can_operate = true;
+      json.waiting[0].next = next;
+    });
+    await button(page, 'Force-unlock…').click();
+    assert.doesNotMatch(await page.innerText('dialog'), /shop-7|next|free/);
+    await button(page, 'Cancel').click();
+  }
+  assert.doesNotMatch(await page.innerText('#keys thead'), /Next/);
+}, fakeTimers);
+
+const PENDING = { status: 202, body: 'the outcome is not known yet: the action is still in progress' };
+const UNKNOWN_OUTCOMES = [
+  [route => route.fulfill(PENDING), /As of 14:0\d:\d\d, the outcome is not known yet/],
+  [route => route.abort(), 'The outcome is unknown'],
+  [route => route.fulfill({ status: 504, body: 'Gateway Timeout' }), '(504)'],
+];
+
+// showJob makes a page with fakeTimers show an operator one cron job, which has the given fields.
+async function showJob(page, fields, witness) {
+  await page.waitForFunction(() => window.timer);
+  await changeOverview(page, json => {
+    Object.assign(json, { can_operate: true, more_jobs: 0, witness, jobs: [{ key: 'report', kind: 'cron', running: [], ...fields }] });
+  });
+}
+
+scene('large', 'a dialog shows the result of a job\'s action once the row does', async page => {
+  const at = '2026-12-17T13:02:11Z';
+  await showJob(page, {});
+  await button(page, 'report').click();
+  for (const [verb, endpoint, before, after, want] of [
+    ['Pause', 'pause', {}, { paused: true }, 'The job has been paused.'],
+    ['Resume', 'resume', { paused: true }, {}, 'The job has been resumed.'],
+    ['Run', 'trigger', {}, { triggered: true }, 'The job has been triggered.'],
+    ['Run', 'trigger', {}, { running: ['shop-1'], since: at }, 'A run started at 14:02:11.'],
+    ['Run', 'trigger', {}, { last: { process: 'shop-1', started: at, ended: at } }, 'A run started at 14:02:11.'],
+  ]) {
+    for (const [answer, unknown] of UNKNOWN_OUTCOMES) {
+      await showJob(page, before);
+      await page.route(`**/${endpoint}`, answer);
+      await button(page, `${verb}…`).click();
+      await button(page, `${verb} report`).click();
+      await see(page, '[role=alert]', unknown);
+      await showJob(page, after);
+      assert.equal(await page.innerText('[role=alert]'), `● ${want}`);
+      await button(page, 'Close').click();
+    }
+  }
+}, fakeTimers);
+
+scene('large', 'a dialog does not hide that the witness may lack a pause', async page => {
+  await showJob(page, {});
+  await button(page, 'report').click();
+  await page.route('**/pause', route => route.fulfill(PENDING));
+  await button(page, 'Pause…').click();
+  await button(page, 'Pause report').click();
+  await see(page, '[role=alert]', 'not known yet');
+  await showJob(page, { paused: true }, { in_use: true, takeovers: 0, error: 'connection refused' });
+  assert.match(await page.innerText('[role=alert]'), /has been paused.*witness is failing/);
+}, fakeTimers);
+
+scene('invented', 'a force-unlock dialog follows its grant', async page => {
+  await changeOverview(page, json => { json.can_operate = true; });
+  await page.route('**/unlock', route => route.fulfill(PENDING));
+  await button(page, 'Force-unlock…').click();
+  await button(page, 'Force-unlock sku-42').click();
+  await see(page, '[role=alert]', 'not known yet');
+  for (const [edit, want] of [
+    [() => {}, /not known yet/],
+    [json => { json.keys[0].holders[0].revoked = true; }, /has been revoked/],
+    [json => { json.keys[0].holders[0].fence++; }, /No holder has this fencing token/],
+    [json => { json.keys = []; }, /No holder has this fencing token/],
+  ]) {
+    await page.waitForFunction(() => window.timer);
+    await page.route('**/keys?*', async route => {
+      const json = await (await route.fetch()).json();
+      edit(json);
+      await route.fulfill({ json });
+    });
+    await page.evaluate('timer.run()');
+    assert.match(await page.innerText('[role=alert]'), want);
+  }
+}, fakeTimers);
+
+const offerReform = (page, gone) => changeOverview(page, json => {
+  Object.assign(json, { gone, can_reform: true, findings: [{ id: 'gone', level: 'bad', text: 'Processes are missing.' }] });
+});
+
+scene('invented', 'a Reform dialog says when its question is out of date', async page => {
+  await offerReform(page, ['shop-1', 'shop-3']);
+  await button(page, 'Reform…').click();
+  await offerReform(page, ['shop-1']);
+  assert.match(await page.innerText('[role=alert]'), /list of missing processes has changed/);
+  await changeOverview(page, () => {});
+  assert.match(await page.innerText('[role=alert]'), /Reform is not offered now.*Locks are granted/);
+}, fakeTimers);
+
+scene('invented', 'Reform accepts that an address belongs to another service', async page => {
+  await offerReform(page, ['10.0.0.9:7950', 'shop-3']);
+  await button(page, 'Reform…').click();
+  assert.deepEqual(await page.locator('dialog label').allInnerTexts(),
+    ['10.0.0.9:7950 is gone for good, or belongs to another service', 'shop-3 is gone for good']);
+  assert.match(await page.innerText('dialog'), /different Group may keep running/);
+  assert.doesNotMatch(await page.innerText('dialog'), /are gone for good|is still running/);
+  await page.setViewportSize(PHONE);
+  await page.screenshot({ path: 'screenshots/reform-dialog-390-light.png' });
+}, fakeTimers);
+
+// isFocusVisible runs in the page.
+function isFocusVisible() {
+  const { top, bottom } = document.activeElement.getBoundingClientRect();
+  return document.activeElement !== document.body && bottom > 0 && top < innerHeight;
+}
+
+scene('large', 'a longer list takes the focus to its first new item', async page => {
+  await page.setViewportSize(PHONE);
+  await changeOverview(page, json => {
+    const many = item => Array.from({ length: 40 }, (_, i) => item(i));
+    json.more_jobs = 0;
+    json.findings = many(i => ({ id: 'stuck', level: 'warn', key: `key-${i}`, text: `finding ${i}` }));
+    json.events = many(i => ({ level: 'info', at: new Date(new Date(json.at) - 1000 * i).toISOString(), text: `event ${i}` }));
+    json.calls = { all: 0, failed: 0 };
+    json.worst_keys = many(i => ({ key: `key-${i}`, gave_up: 1, refused: 0, longest_wait_ms: 1, last: json.at }));
+  });
+  for (const [section, items] of [
+    ['#verdict', 'li'], ['#keys', '.row'], ['#calls', 'tbody tr'], ['#jobs', '.row'], ['#events', 'li'], ['#members', 'tbody tr'],
+  ]) {
+    const shown = await page.locator(`${section} ${items}`).count();
+    await page.locator(`${section} button`, { hasText: /^Show \S+ more/ }).press('Enter');
+    await page.waitForFunction(() => window.timer);
+    await page.evaluate('timer.run()');
+    assert.ok(await page.locator(`${section} ${items}`).nth(shown).evaluate(item => item.matches(':focus-within')), section);
+    assert.ok(await page.evaluate(isFocusVisible), section);
+    await page.locator(`${section} button`, { hasText: 'Show fewer' }).press('Enter');
+    assert.match(await page.innerText(':focus'), /^Show \S+ more/);
+    assert.ok(await page.evaluate(isFocusVisible), section);
+  }
+  await page.locator('#calls tbody tr').last().focus();
+  await changeOverview(page, json => {
+    json.calls = { all: 0, failed: 0 };
+    json.worst_keys = [{ key: 'other', gave_up: 1, refused: 0, longest_wait_ms: 1, last: json.at }];
+  });
+  assert.equal(await page.innerText(':focus'), 'Lock calls');
+  await button(page, 'List all keys in use').press('Enter');
+  assert.equal(await page.innerText(':focus'), 'Keys in use');
+}, fakeTimers);
+
+scene('invented', 'a long key stays inside the confirmation button', async page => {
+  await page.setViewportSize({ width: 320, height: 640 });
+  for (const key of ['W'.repeat(200), 'tenants/4711/orders/2026-12-17/invoices/0815/lines/42']) {
+    await changeOverview(page, json => {
+      json.can_operate = true;
+      json.findings[0].key = json.waiting[0].key = key;
+    });
+    await button(page, 'Force-unlock…').click();
+    const submit = page.locator('dialog button.bad');
+    await submit.scrollIntoViewIfNeeded();
+    await page.screenshot({ path: `screenshots/long-key-dialog-${key[0]}-320-light.png` });
+    const margins = await submit.evaluate(node => {
+      const range = new Range();
+      range.selectNodeContents(node);
+      const text = range.getBoundingClientRect(), box = node.getBoundingClientRect();
+      return [text.top - box.top, box.right - text.right, box.bottom - text.bottom, text.left - box.left];
+    });
+    assert.ok(Math.min(...margins) >= 8, `the margins around the text are ${margins}`);
+    assert.ok(await page.locator('dialog').evaluate(node => node.scrollWidth <= node.clientWidth));
+    await button(page, 'Cancel').click();
+  }
 }, fakeTimers);
 
 scene('large', 'long keys that differ in the middle look different', async page => {

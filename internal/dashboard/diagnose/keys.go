@@ -57,8 +57,10 @@ type Key struct {
 	Waiters   int    `json:"waiters"`
 	// GaveUp counts the requests that were cancelled or timed out while waiting behind the oldest
 	// holder.
-	GaveUp      int      `json:"gave_up"`
-	Next        []string `json:"next"`    // the processes of the first three waiters
+	GaveUp int `json:"gave_up"`
+	// Next names the processes of the first three waiters. The first need not get the key next: it may
+	// be a LockAll that also waits for another key.
+	Next        []string `json:"next"`
 	Holders     []Holder `json:"holders"` // the oldest first; at most three in an Overview
 	MoreHolders int      `json:"more_holders,omitempty"`
 	Queue       []Waiter `json:"queue,omitempty"` // the first MaxListed waiters
