@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/url"
 	"slices"
 	"strconv"
@@ -95,12 +96,12 @@ func (c *call) unlock() error {
 	}
 	fmt.Fprintln(c.dialog(), "Force-unlocking cancels the holder's context but does not wait for its code to return.\n"+
 		"A holder that is paused or ignores its context may still write; only fencing prevents that.")
-	done := "Force-unlocked. The key is freed once the holder is notified or its session expires. Its code may still be running."
+	// Other holders or a cooldown may keep the key, so only say what becomes of this grant.
+	done := "Force-unlocked. The grant ends once the holder is notified or its session expires. Its code may still be running."
 	others := ""
 	for _, h := range page.Keys[0].Holders {
 		if h.Fence == fence && h.OtherKeysText() != "" {
 			others = ", together with " + wire.Printable(h.OtherKeysText())
-			done = "Force-unlocked. The keys are freed once the holder is notified or its session expires. Its code may still be running."
 		}
 		if h.Fence == fence && h.Cooldown > 0 {
 			fmt.Fprintln(c.dialog(), h.CooldownWarning())
@@ -122,8 +123,15 @@ func mayHold(k diagnose.Key, key string, fence uint64) bool {
 		(k.MoreHolders > 0 || slices.ContainsFunc(k.Holders, func(h diagnose.Holder) bool { return h.Fence == fence }))
 }
 
-// reform confirms that the processes which the overview lists as gone have stopped. The server
-// checks that the given names, if there are any, are exactly those.
+// isAddress reports whether an entry of Overview.Gone is an address rather than the name of a known
+// member. Only such a process can belong to another service.
+func isAddress(name string) bool {
+	_, _, err := net.SplitHostPort(name)
+	return err == nil
+}
+
+// reform confirms that the processes which the overview lists as gone have stopped, or belong to
+// another service. The server checks that the given names, if there are any, are exactly those.
 func (c *call) reform() error {
 	o, _, err := c.readOverview()
 	if err != nil {
@@ -138,6 +146,7 @@ func (c *call) reform() error {
 		return fmt.Errorf("nothing to reform: %s reports no missing processes; follow the advice above, or retry after 30 seconds without a leader", cell(o.From))
 	}
 	question, done := "Have they all been shut down permanently?", "Reformed. The new cluster will grant locks after its grace period."
+	risk := "If any of them is still running, two processes may hold the same lock."
 	if o.Gone[0] == diagnose.UnknownHolders {
 		question, done = "Has their work stopped?", "The cluster no longer waits for those locks."
 		line("Reform ends the wait for the detached locks and cooldowns that the cluster does not know. It keeps all other locks.")
@@ -150,7 +159,12 @@ func (c *call) reform() error {
 			line("  " + name)
 		}
 	}
-	line("If any of them is still running, two processes may hold the same lock.")
+	if slices.ContainsFunc(o.Gone, isAddress) {
+		question = "Has each of them been shut down permanently, or does it belong to another service?"
+		risk = "If any of them still runs this service, even under another Group, two processes may hold the same lock."
+		line("A process with a different Group may keep running if it belongs to another service.")
+	}
+	line(risk)
 	if !o.CanReform {
 		return fail(exitForbidden, "not authorized as an operator: the application must set a Config.Operator that accepts "+
 			"the credentials in DISTLOCK_AUTHORIZATION or URL; nothing was changed")

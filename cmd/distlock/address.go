@@ -31,7 +31,21 @@ func (cmd command) hasURL(args []string) bool {
 	case defaultURL() == "", cmd.most >= 0 && len(args) > cmd.most:
 		return true
 	}
-	return len(args) > cmd.least && isPlainlyURL(args[0])
+	return len(args) > len(cmd.required) && isPlainlyURL(args[0])
+}
+
+// missing names the arguments that args lacks. It must lack some.
+func (cmd command) missing(args []string) string {
+	rest := func(given int) string { return strings.Join(cmd.required[given:], " and ") }
+	switch {
+	case len(args) > 0 && (plainURL.MatchString(args[0]) || args[0] == defaultURL()):
+		return rest(len(args) - 1)
+	case defaultURL() != "":
+		return rest(len(args))
+	case len(args) == len(cmd.required): // the first word may be a key as well as a host
+		return "URL or " + rest(len(args)-1)
+	}
+	return rest(len(args) - 1)
 }
 
 var scheme = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+.-]*://`)

@@ -106,8 +106,9 @@ func main() {
 
 // A command is one of those that use the dashboard.
 type command struct {
-	do          func(*call) error
-	least, most int // arguments after URL; most is -1 if there is no bound
+	do       func(*call) error
+	required []string // the names of the arguments that must follow URL
+	most     int      // the maximum number of arguments after URL, or -1 if there is none
 	// plain marks a command that scripts know without options. It fails with the code 1 unless an
 	// option asks for more, and its arguments may look like options.
 	plain bool
@@ -117,15 +118,15 @@ const paused = "Paused. The job is cancelled and will not start anywhere until i
 	"Without a DataDir or a witness, the pause is lost if all voters and standbys stop."
 
 var commands = map[string]command{
-	"top":     {(*call).top, 0, 0, true},
-	"ls":      {(*call).ls, 0, 2, true},
-	"unlock":  {(*call).unlock, 2, 2, true},
-	"members": {(*call).members, 0, 0, false},
-	"jobs":    {(*call).jobs, 0, 0, false},
-	"trigger": {controlJob("Triggered. The job will run once, as soon as no other run is active."), 1, 1, false},
-	"pause":   {controlJob(paused), 1, 1, false},
-	"resume":  {controlJob("Resumed."), 1, 1, false},
-	"reform":  {(*call).reform, 0, -1, false},
+	"top":     {(*call).top, nil, 0, true},
+	"ls":      {(*call).ls, nil, 2, true},
+	"unlock":  {(*call).unlock, []string{"KEY", "FENCE"}, 2, true},
+	"members": {(*call).members, nil, 0, false},
+	"jobs":    {(*call).jobs, nil, 0, false},
+	"trigger": {controlJob("Triggered. The job will run once, as soon as no other run is active."), []string{"KEY"}, 1, false},
+	"pause":   {controlJob(paused), []string{"KEY"}, 1, false},
+	"resume":  {controlJob("Resumed."), []string{"KEY"}, 1, false},
+	"reform":  {(*call).reform, nil, -1, false},
 }
 
 // A call is one use of a command.
@@ -190,8 +191,10 @@ func (c *call) dispatch(words []string) (err error) {
 	switch {
 	case known && address == "":
 		return usageError("%s requires a URL; pass it as the first argument or set DISTLOCK_URL", c.name)
-	case !known || len(c.args) < cmd.least || tooMany:
-		return usageError("wrong number of arguments for %s", c.name)
+	case !known || tooMany:
+		return usageError("too many arguments for %s", c.name)
+	case len(c.args) < len(cmd.required):
+		return usageError("%s is missing %s", c.name, cmd.missing(words))
 	}
 	base, err := parseURL(address)
 	if err != nil {

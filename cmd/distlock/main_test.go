@@ -159,9 +159,59 @@ func testReform(t *testing.T) {
 		if got := <-sent; got != c.sent || (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%+v: sent %q, error %v", c, got, err)
 		}
-		shown := strings.Contains(out.String(), "  10.0.0.3:7950\n  a&b\nIf any of them is still running")
+		shown := strings.Contains(out.String(), "  10.0.0.3:7950\n  a&b\n") && strings.Contains(out.String(), "two processes may hold the same lock")
 		if c.sent != "" && !shown || strings.Contains(out.String(), "Reformed.") != (err == nil) {
 			t.Errorf("%+v: the output is\n%s", c, &out)
 		}
+	}
+}
+
+func TestReformAsksOnlyWhatMustBeTrue(t *testing.T) {
+	for gone, want := range map[string]string{
+		"shop-3":        "still running, two processes may hold the same lock.\nHave they all been shut down permanently? [y/N]",
+		"10.0.0.3:7950": "or does it belong to another service? [y/N]",
+	} {
+		h := fakeDashboard(diagnose.Facts{}, nil)
+		h.Overview = func(context.Context) diagnose.Overview {
+			return diagnose.Overview{From: "shop-2", Gone: []string{gone}}
+		}
+		var out strings.Builder
+		err := run([]string{"reform", "anna:hush@" + serveOnly(t, h)}, strings.NewReader("n\n"), &out)
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("reform without %s printed %q and returned %v, want %q", gone, &out, err, want)
+		}
+	}
+}
+
+func TestMissingArgumentsAreNamed(t *testing.T) {
+	const address = "http://127.0.0.1:1/"
+	for _, c := range []struct{ variable, args, want string }{
+		{"", "unlock " + address, "unlock is missing KEY and FENCE"},
+		{"", "unlock 127.0.0.1:1", "unlock is missing KEY and FENCE"},
+		{"", "unlock " + address + " sku-42", "unlock is missing FENCE"},
+		{"", "unlock sku-42 7", "unlock is missing URL or FENCE"},
+		{"", "pause " + address, "pause is missing KEY"},
+		{address, "unlock", "unlock is missing KEY and FENCE"},
+		{address, "unlock " + address, "unlock is missing KEY and FENCE"},
+		{address, "unlock sku-42", "unlock is missing FENCE"},
+		{"", "unlock " + address + " sku-42 7 8", "too many arguments for unlock"},
+	} {
+		t.Setenv("DISTLOCK_URL", c.variable)
+		err := run(strings.Fields(c.args), nil, io.Discard)
+		if got, _, _ := strings.Cut(fmt.Sprint(err), "\n"); got != c.want {
+			t.Errorf("%s with DISTLOCK_URL=%q: got %q, want %q", c.args, c.variable, got, c.want)
+		}
+	}
+}
+
+// Other holders may keep a shared key, and its first waiter may be waiting for another key too.
+func TestUnlockPromisesTheKeyToNobody(t *testing.T) {
+	h := fakeDashboard(diagnose.Facts{}, nil)
+	h.Keys = func(context.Context, diagnose.KeyQuery) (diagnose.KeyPage, error) {
+		return diagnose.KeyPage{Keys: []diagnose.Key{{Key: "k", Mode: "shared", Holders: []diagnose.Holder{{Fence: 7}, {Fence: 8}}}}}, nil
+	}
+	out, err := try("unlock -y anna:hush@HOST k 7", serveOnly(t, h))
+	if err != nil || !strings.Contains(out, "The grant ends") || strings.Contains(out, "freed") {
+		t.Errorf("got %v and %q, want a result that only speaks of the grant", err, out)
 	}
 }

@@ -169,8 +169,8 @@ func (b *Backend) reformFor(operator string, gone []string) error {
 			"operator", operator, "missing", strings.Join(gone, ", "), "error", err)
 		return reformError{err}
 	}
-	b.cfg.Logger.Warn("cluster reformed: an operator has confirmed that the missing processes have stopped, and all ordinary locks are lost; "+
-		"if they have a DataDir, start them only with an empty one, or they may resume the old cluster",
+	b.cfg.Logger.Warn("cluster reformed: an operator has confirmed that the missing processes have stopped or belong to another service, "+
+		"and all ordinary locks are lost; if they have a DataDir, start them only with an empty one, or they may resume the old cluster",
 		"operator", operator, "missing", strings.Join(gone, ", "))
 	return nil
 }
