@@ -493,8 +493,8 @@ function jobNews(before, endpoint) {
   if (endpoint === 'trigger' && lastStart(j) > lastStart(before)) return `A run started at ${clock(lastStart(j))}.`;
   const hasEffect = { pause: j.paused, resume: !j.paused, trigger: j.triggered }[endpoint];
   if (!hasEffect) return null;
-  const caveat = view.witness?.error ? ' The witness is failing, so a new cluster may not know of this.' : '';
-  return JOB_RESULTS[endpoint] + caveat;
+  const mayBeUnstored = view.witness?.error || view.findings.some(f => f.id === 'jobs-omitted');
+  return JOB_RESULTS[endpoint] + (mayBeUnstored ? ' The witness may not have stored this, so a new cluster may not know of it.' : '');
 }
 
 // askForce sends the fence that the page shows now, even if the page changes behind the dialog.

@@ -705,7 +705,13 @@ scene('large', 'a dialog does not hide that the witness may lack a pause', async
   await button(page, 'Pause report').click();
   await see(page, '[role=alert]', 'not known yet');
   await showJob(page, { paused: true }, { in_use: true, takeovers: 0, error: 'connection refused' });
-  assert.match(await page.innerText('[role=alert]'), /has been paused.*witness is failing/);
+  assert.match(await page.innerText('[role=alert]'), /has been paused.*may not have stored/);
+  await changeOverview(page, json => Object.assign(json, {
+    more_jobs: 0,
+    jobs: [{ key: 'report', kind: 'cron', running: [], paused: true }],
+    findings: [{ id: 'jobs-omitted', level: 'warn', text: 'The witness has no room.' }],
+  }));
+  assert.match(await page.innerText('[role=alert]'), /has been paused.*may not have stored/);
 }, fakeTimers);
 
 scene('invented', 'a force-unlock dialog follows its grant', async page => {
