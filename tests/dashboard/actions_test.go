@@ -2,9 +2,12 @@ package dashboard_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +17,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/formation/advice"
+	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/testkit/webtest"
 )
@@ -115,6 +119,45 @@ func TestAPauseThatTheWitnessMissedIsAFinding(t *testing.T) {
 			wantAnswer(t, m, "", `!saved.* paused in the previous cluster`)
 		}
 		wantAnswer(t, m, "", `Job missed was paused in the previous cluster`, `(?m)^saved .*\(paused\)`)
+	})
+}
+
+// pagelessWitness stores the record, and refuses all pages.
+type pagelessWitness struct{ distlock.Witness }
+
+func (w pagelessWitness) Swap(ctx context.Context, name, version string, record []byte) (string, bool, error) {
+	if strings.Contains(name, ".locks-") {
+		return "", false, errors.New("pages are forbidden")
+	}
+	return w.Witness.Swap(ctx, name, version, record)
+}
+
+// A pause that the witness has no room for takes effect, but is neither a success nor unknown.
+func TestAJobCommandThatReachesALimitSaysSo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := pagelessWitness{distlocktest.NewWitness()}
+		log := simhost.NewLog(slog.LevelWarn)
+		m := distlocktest.New(t, 1, func(_ int, cfg *distlock.Config) { cfg.Witness, cfg.Operator, cfg.Logger = w, anna, log.Logger(0) }).Member(0)
+		var keys []string // long enough that a few fill the record
+		for i := range 30 {
+			key := fmt.Sprint("job-", i, strings.Repeat("x", 450))
+			keys = append(keys, key)
+			go m.RunSingleton(t.Context(), key, untilCancelled)
+		}
+		time.Sleep(time.Second)
+		refused := slices.IndexFunc(keys, func(key string) bool { return errors.Is(m.PauseJob(t.Context(), key), distlock.ErrLimit) })
+		if refused < 0 {
+			t.Fatal("the witness has room for every pause, want ErrLimit for one")
+		}
+		// The result comes with a later heartbeat, so the request may end first.
+		if got := webtest.Send(m.Handler(), "POST /pause key="+keys[refused+1]); got.Code == http.StatusNoContent {
+			t.Error("POST /pause = 204, but the witness has not stored the pause")
+		}
+		time.Sleep(time.Minute)
+		if want := regexp.MustCompile(`job changed: the action has reached a limit.*operator=anna.*pages are forbidden`); !want.MatchString(log.String()) {
+			t.Errorf("the log lacks %q:\n%s", want, log)
+		}
+		wantAnswer(t, m, "", `!anna paused job`, `(?m)^job-`+fmt.Sprint(refused+1)+`x.*\(paused\)`)
 	})
 }
 
