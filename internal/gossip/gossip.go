@@ -242,6 +242,13 @@ func (g *Gossip) ForeignMembers() []Member { return g.members.listForeign() }
 // they are worth probing but shouldn't be reported.
 func (g *Gossip) ForeignMembersSinceOpening() []Member { return g.members.listForeignSinceOpening() }
 
+// ConfirmForeign tells g that m, one of ForeignMembers, has responded to a probe as a member of its
+// cluster. If that cluster has coexisted with ours for a while, ConfirmForeign logs an error.
+//
+// Gossip alone is no reason for that alarm, because it is secondhand. For example, a process that
+// was paused during a takeover still passes on the dead voters as live members of the old cluster.
+func (g *Gossip) ConfirmForeign(m Member) { g.members.warnOfForeign(m.Meta) }
+
 // Changed returns a channel that receives a value when Members may have changed. On a voter or
 // standby in a large cluster (see largeClusterSize), changes to clients don't trigger it.
 func (g *Gossip) Changed() <-chan struct{} { return g.changed }

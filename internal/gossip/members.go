@@ -208,17 +208,10 @@ func parseNode(n *memberlist.Node) (Meta, error) {
 }
 
 // recordIfForeignNode records n if it belongs to another formed cluster, and reports whether it
-// did. It also logs an error if that cluster has coexisted with ours for too long.
+// did.
 func (t *table) recordIfForeignNode(n *memberlist.Node) bool {
 	m, err := parseNode(n)
-	if err != nil {
-		return false
-	}
-	foreign := t.recordIfForeign(n.Name, m)
-	if foreign {
-		t.warnOfForeign(m)
-	}
-	return foreign
+	return err == nil && t.recordIfForeign(n.Name, m)
 }
 
 // recordIfForeign records m if it belongs to another formed cluster, and reports whether it did.
@@ -244,14 +237,9 @@ func (t *table) admit(n *memberlist.Node) error {
 		return err
 	}
 	err = t.checkAlive(n.Name, m)
-	switch {
-	case errors.Is(err, errForeign):
-		t.warnOfForeign(m)
-	case errors.Is(err, errFull):
-		if t.repeats.Allow(time.Now(), "full") {
-			t.log.Warn("peer rejected: the cluster has too many members; stop any processes that don't need locks",
-				"member", m.Name, "addr", m.Addr)
-		}
+	if errors.Is(err, errFull) && t.repeats.Allow(time.Now(), "full") {
+		t.log.Warn("peer rejected: the cluster has too many members; stop any processes that don't need locks",
+			"member", m.Name, "addr", m.Addr)
 	}
 	return err
 }

@@ -239,12 +239,17 @@ func TestAMemberThatBecomesForeignIsHidden(t *testing.T) {
 		if got := names(tab.listForeignSinceOpening()); got != "b alive" {
 			t.Errorf("after a message of b: %q", got)
 		}
+		tab.warnOfForeign(b)
 		if log.Len() > 0 {
 			t.Errorf("logged at once: %s", log.String())
 		}
 		time.Sleep(foreignLogDelay)
+		_ = tab.note(b, Alive)
+		if log.Len() > 0 {
+			t.Errorf("logged without a probe: %s", log.String())
+		}
 		for range 100 {
-			_ = tab.note(b, Alive)
+			tab.warnOfForeign(b)
 		}
 		if n := strings.Count(log.String(), "two clusters of one group"); n != 1 {
 			t.Errorf("the foreign cluster is logged %d times", n)

@@ -11,8 +11,8 @@ import (
 )
 
 // Gossip relays secondhand information and remembers it for minutes, so after a takeover it may
-// still show the dead voters as live members of another cluster. The dashboard and Status therefore
-// only report a process once it has responded to a probe and confirmed that it is in that cluster.
+// still show the dead voters as live members of another cluster. The dashboard, Status and the log
+// therefore only report a process once it has confirmed to a probe that it is in that cluster.
 
 // refreshConflicts waits conflictCheckEach per known process between checks. The interval grows
 // with the number of processes, because they may all be dialing the same few addresses.
@@ -56,6 +56,9 @@ func (b *Backend) probeForeignMembers(ctx context.Context, limit time.Duration) 
 			confirmed := b.formation.stillInTheirClusters(ctx, limit, seen[:min(len(seen), maxSampled)])
 			if ctx.Err() == nil { // a cancelled probe proves nothing
 				b.conflicts.Store(&conflictCheck{at: time.Now(), confirmed: confirmed})
+			}
+			for _, m := range confirmed {
+				b.peers.Gossip.ConfirmForeign(m)
 			}
 		})
 	}
