@@ -238,8 +238,10 @@ function facts() {
   const { leader, voters, witness: w, now } = view, spare = voters.answering - voters.needed;
   const lease = () => [w.lease_left_s, w.lease_s].filter(Boolean).map(s => `${Math.ceil(s)} s`).join(' of ');
   const unused = () => view.proven || w.last_success ? 'not in use' : 'unknown';
+  // A single voter is only normal if the findings have no objection, as on a laptop.
+  const isFragile = voters.all > 1 || view.findings.some(f => f.id === 'voters' && f.level === 'warn');
   const margin = spare > 0 ? state('ok', `tolerates ${count(spare, 'failure')}`)
-    : spare < 0 ? state('bad', 'no majority') : state(voters.all > 1 ? 'warn' : 'info', 'tolerates no failure');
+    : spare < 0 ? state('bad', 'no majority') : state(isFragile ? 'warn' : 'info', 'tolerates no failure');
   return [
     fact('Leader', leader ? member(leader.name) : 'unknown', leader?.since && `since ${clock(leader.since, 5)}`),
     voters.all ? fact('Voters', `${voters.answering} of ${Math.max(voters.all, voters.wanted ?? 0)}`, `quorum ${voters.needed}`, el('p', {}, margin)) : fact('Voters', 'unknown'),

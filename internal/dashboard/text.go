@@ -170,7 +170,7 @@ func writeKeyPage(w io.Writer, p diagnose.KeyPage) {
 
 // writeKeys writes a table with one row for each holder.
 func writeKeys(w io.Writer, now time.Time, keys []diagnose.Key) {
-	rows := [][]string{{"KEY", "HELD BY", "FOR", "FENCE", "WHERE", "WAITING", "GAVE UP ON HOLDER", "NEXT", "EXPIRES IN"}}
+	rows := [][]string{{"KEY", "HELD BY", "FOR", "FENCE", "WHERE", "WAITING", "GAVE UP ON HOLDER", "QUEUE", "EXPIRES IN"}}
 	for _, k := range keys {
 		row := func(holder, age, fence, where, expiry string) {
 			rows = append(rows, []string{

@@ -126,6 +126,11 @@ scene('takeover', 'the page says when a takeover is due', async page => {
   await inspect(page, 'takeover');
 });
 
+scene('survivor', 'a single voter is amber if the cluster has lost the others', async page => {
+  await see(page, '#findings', 'shop-1 and shop-3 are missing');
+  await see(page, '#cluster .warn', 'tolerates no failure');
+});
+
 for (const [name, verdict, selector, text] of [
   ['hot-key', /■\s*7\d% of lock calls failed/, '#calls tbody', /sku-42\s*14\d/],
   ['slow-leader', /the cluster is responding slowly/, '#calls dl', /cluster\s*[12]\d\d ms.*queue\s*0 ms/],

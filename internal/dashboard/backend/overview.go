@@ -115,12 +115,7 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	v.Waiting = notNull(v.Waiting)
 	v.Jobs = notNull(v.Jobs)
 	v.Events = notNull(mergeNotes(v.Events, b.ownNotes.list()))
-	v.Members = slices.Clone(v.Members) // b.lastFromLeader shares them
-	for i, m := range v.Members {
-		if m.Name == b.cfg.Name && m.State == diagnose.Failed { // the leader can't reach this process
-			v.Members[i].State = string(gossip.Suspect)
-		}
-	}
+	b.countSelfAsRunning(&v)
 	if !v.Proven || v.Voters.All < v.WantedVoters {
 		b.addFormerVoters(&v)
 		listFormerVoters(&v)
@@ -132,6 +127,20 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	h.Waiters = notNull(h.Waiters)
 	h.GaveUp = notNull(h.GaveUp)
 	return diagnose.Diagnose(v)
+}
+
+// countSelfAsRunning corrects the leader's facts if it has been unable to reach this process.
+func (b *Backend) countSelfAsRunning(v *diagnose.Facts) {
+	v.Former = slices.DeleteFunc(v.Former, func(m advice.Missing) bool { return m.Name == b.cfg.Name })
+	for i, m := range v.Missing {
+		v.Missing[i].Runs = m.Runs || m.Name == b.cfg.Name
+	}
+	v.Members = slices.Clone(v.Members) // b.lastFromLeader shares them
+	for i, m := range v.Members {
+		if m.Name == b.cfg.Name && m.State == diagnose.Failed {
+			v.Members[i].State = string(gossip.Suspect)
+		}
+	}
 }
 
 // onWall converts t from the system clock to the Hooks.Wall clock, preserving its age. Locks and

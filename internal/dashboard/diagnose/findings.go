@@ -290,7 +290,7 @@ func (v *Facts) noSpareVoter() {
 			help = append(help, "Fix the disk on "+m.Name+".")
 		case strings.HasPrefix(v.Rejected, m.Addr+" ") && v.At.Sub(v.RejectedAt) <= RejectsFor:
 			help = append(help, "The process at the address of "+m.Name+" is running, but is being rejected. Correct its settings.")
-		case m.Runs || m.Name == v.From:
+		case m.Runs:
 			help = append(help, m.String()+" is running, but the leader "+v.Leader.Name+" can't reach it. Check the network between them.")
 		case i >= len(v.Standbys):
 			help = append(help, failed+"Start "+m.Name+" again, or another process that can vote."+check)

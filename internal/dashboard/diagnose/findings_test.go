@@ -49,7 +49,7 @@ func TestFindings(t *testing.T) {
 			"no-majority bad shop-1 cannot reach any other process. Check their dashboards first. No locks can be granted. " +
 			"Missing voters: shop-2 (10.0.0.2:7950) since 14:01:41, shop-3 (10.0.0.3:7950) since 14:02:01. Locks held by shop-1 expired by 14:01:49, unless they are detached."
 		drops        = " Reform drops all locks, except some detached ones."
-		risk         = " If they are still running, a lock can have two holders after Reform." + drops
+		risk         = " If they still run this service, a lock can have two holders after Reform." + drops
 		unknown      = " shop-1 doesn't know which locks are held."
 		noSpareVoter = but + "one more voter failure would lose quorum.\none-left warn 2 of 3 voters are responding. If one more fails, no locks can be granted. | "
 		gone         = " | They may only be disconnected from shop-1, so check their dashboards first." + risk

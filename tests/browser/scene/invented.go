@@ -13,6 +13,7 @@ import (
 	"github.com/godistlock/distlock/internal/dashboard"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/formation/advice"
+	"github.com/godistlock/distlock/internal/formation/advice"
 )
 
 // mountInvented serves the scenes that no cluster can reach within a minute: 3,000 processes, or 15
@@ -20,7 +21,7 @@ import (
 func mountInvented(mux *http.ServeMux) {
 	for path, v := range map[string]diagnose.Facts{
 		"/invented/": stuckView(), "/large/": largeView(), "/witness/": witnessView(),
-		"/after-outage/": afterOutageView(), "/takeover/": takeoverView(),
+		"/after-outage/": afterOutageView(), "/takeover/": takeoverView(), "/survivor/": survivorView(),
 	} {
 		mux.Handle(path, &dashboard.Handler{
 			Open:     true,
@@ -114,6 +115,15 @@ func afterOutageView() diagnose.Facts {
 	v.Witness = diagnose.Witness{InUse: true, Timeout: 180, LastSuccess: ago(2), LeaseLeft: 141.5, Lease: 144}
 	v.WitnessOutage, v.Unverified = &diagnose.WitnessOutage{From: ago(200), To: ago(60)}, []string{"shop-6"}
 	v.Expired = []diagnose.Note{{At: ago(59), Text: "session of shop-3 expired; 4 locks released", Member: "shop-3"}}
+	return v
+}
+
+// survivorView is the page of the only process that has outlived a takeover.
+func survivorView() diagnose.Facts {
+	v := healthyView()
+	v.Leader.Name, v.Members, v.Waiting = name(2), []diagnose.Member{member(2, diagnose.Voter)}, []diagnose.Key{}
+	v.Voters, v.WantedVoters = diagnose.Voters{All: 1, Answering: 1, Needed: 1}, 3
+	v.Former = []advice.Missing{{Name: name(1)}, {Name: name(3)}}
 	return v
 }
 

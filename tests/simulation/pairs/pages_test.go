@@ -174,6 +174,9 @@ func (ch *pageChecker) checkRunning(p page) {
 			continue
 		}
 		returned := swarm.Latest(other.troubledAt(), ch.awayAt[h], p.viewer.troubledAt(), ch.awayAt[p.viewer.host])
+		if !ch.hasJoined(h) { // it may need the witness to find the others
+			returned = swarm.Latest(returned, ch.witnessAway)
+		}
 		// A process behind a broken link is connected through a relay, which only leads to a leader.
 		switch unlinked := ch.unlinkedAt[h]; {
 		case !p.Proven:
