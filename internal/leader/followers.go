@@ -32,17 +32,6 @@ func (t *Term) IsResponsive(server wire.UUID, now time.Time) bool {
 	return !heard.IsZero() && now.Sub(heard) <= HeardWithin
 }
 
-// HasRenewedSince reports whether a process has renewed its session after the given time, and
-// still has it.
-func (t *Term) HasRenewedSince(name string, instance wire.UUID, since time.Time) bool {
-	session, ok := t.View().SessionNamed(name)
-	var last time.Time
-	if ok && session.Instance == instance {
-		t.locked(func() { _, last = t.sessions.renewals(session.ID) })
-	}
-	return last.After(since)
-}
-
 // CaughtUp reports whether server's log is within caughtUpLag entries of the leader's.
 func (t *Term) CaughtUp(server wire.UUID) bool {
 	heard, matched := t.Replica.LastContact(server, t.Number)

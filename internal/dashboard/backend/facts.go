@@ -136,9 +136,9 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 		}
 		row.State = diagnose.Failed
 		row.Since = v.At.Add(-silent)
-		// A process that the leader can't reach may still renew its session through another one.
-		runs := !restarted && term.HasRenewedSince(m.Name, m.Instance, row.Since.Add(leader.HeardWithin))
-		if runs {
+		// Only gossip can tell a dead process from a broken link, because it also probes indirectly.
+		mayRun := gossip.IsLive(m) && !restarted
+		if mayRun {
 			row.State = string(gossip.Suspect)
 		}
 		// If the member failed before this leader's term began, only gossip knows the time of the
@@ -153,7 +153,7 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 		if m.Voter {
 			v.Missing = append(v.Missing, advice.Missing{
 				Name: m.Name, Addr: m.Addr, Since: row.Since, ReplacedAt: v.At.Add(membership.ReplacedAfter(term, m.Server) - silent),
-				Restarted: restarted, DiskHangs: m.DiskHangs && gossip.IsLive(m), Left: m.State == gossip.Left, Runs: runs,
+				Restarted: restarted, DiskHangs: m.DiskHangs && gossip.IsLive(m), Left: m.State == gossip.Left, MayRun: mayRun,
 			})
 		}
 	}

@@ -133,7 +133,7 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 func (b *Backend) countSelfAsRunning(v *diagnose.Facts) {
 	v.Former = slices.DeleteFunc(v.Former, func(m advice.Missing) bool { return m.Name == b.cfg.Name })
 	for i, m := range v.Missing {
-		v.Missing[i].Runs = m.Runs || m.Name == b.cfg.Name
+		v.Missing[i].MayRun = m.MayRun || m.Name == b.cfg.Name
 	}
 	v.Members = slices.Clone(v.Members) // b.lastFromLeader shares them
 	for i, m := range v.Members {

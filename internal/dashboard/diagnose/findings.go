@@ -276,9 +276,14 @@ func (v *Facts) noSpareVoter() {
 		if m.Since.After(f.Since) {
 			f.Since = m.Since
 		}
-		verb, check := "failed", " Or check its network."
-		if m.Left {
-			verb, check = "left", ""
+		verb, remedy := "failed", "Start "+m.Name+" again, or another process that can vote."
+		switch {
+		case m.Left:
+			verb = "left"
+		case m.MayRun:
+			verb, remedy = "stopped answering the leader "+v.Leader.Name, "If it is running, check the network between them."
+		default:
+			remedy += " Or check its network."
 		}
 		failed := fmt.Sprintf("%s %s at %s. ", m, verb, v.clock(m.Since))
 		switch left := m.ReplacedAt.Sub(v.At); {
@@ -290,10 +295,8 @@ func (v *Facts) noSpareVoter() {
 			help = append(help, "Fix the disk on "+m.Name+".")
 		case strings.HasPrefix(v.Rejected, m.Addr+" ") && v.At.Sub(v.RejectedAt) <= RejectsFor:
 			help = append(help, "The process at the address of "+m.Name+" is running, but is being rejected. Correct its settings.")
-		case m.Runs:
-			help = append(help, m.String()+" is running, but the leader "+v.Leader.Name+" can't reach it. Check the network between them.")
 		case i >= len(v.Standbys):
-			help = append(help, failed+"Start "+m.Name+" again, or another process that can vote."+check)
+			help = append(help, failed+remedy)
 		case left > 0:
 			help = append(help, failed+v.Standbys[i]+" replaces it in "+Age(max(left, time.Second))+".")
 		default:

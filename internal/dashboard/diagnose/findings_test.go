@@ -157,9 +157,9 @@ func TestFindings(t *testing.T) {
 			fragile + "2 of 3 voters. b is missing. If one fails, no locks can be granted. | Start b again, or another process that can vote."},
 		"a voter runs behind a broken link": {func(v *Facts) {
 			v.Voters.Answering, v.Missing, v.Leader.Name = 2, []advice.Missing{three}, "shop-2"
-			v.Missing[0].Runs = true
+			v.Missing[0].MayRun = true
 		},
-			noSpareVoter + "shop-3 (10.0.0.3:7950) is running, but the leader shop-2 can't reach it. Check the network between them."},
+			noSpareVoter + "shop-3 (10.0.0.3:7950) stopped answering the leader shop-2 at 14:02:01. If it is running, check the network between them."},
 		"a red finding in the grace period": {func(v *Facts) {
 			v.Grace, v.GraceEnd, v.Setup = true, ago(-9), &Setup{Voters: 3, Unlisted: []string{"a"}}
 		},

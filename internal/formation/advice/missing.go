@@ -35,8 +35,8 @@ type Missing struct {
 	Rejects    bool      `json:"Rejects"` // the voter is up, but its secret or Group differs
 	Left       bool      `json:"Left"`    // the voter called Leave
 	Dead       bool      `json:"Dead"`    // we have proof that the server is dead
-	// Runs means that the voter is known to be running, although the leader can't reach it.
-	Runs bool `json:"Runs,omitempty"`
+	// MayRun means that the leader can't reach the voter, but gossip has not confirmed a failure.
+	MayRun bool `json:"MayRun,omitempty"`
 	// Mapped means that the voter seems to have restarted, but a NAT or proxy keeps us from proving
 	// that its old process is dead.
 	Mapped bool `json:"Mapped"`

@@ -177,12 +177,8 @@ func (ch *pageChecker) checkRunning(p page) {
 		if !ch.hasJoined(h) { // it may need the witness to find the others
 			returned = swarm.Latest(returned, ch.witnessAway)
 		}
-		// A process behind a broken link is connected through a relay, which only leads to a leader.
-		switch unlinked := ch.unlinkedAt[h]; {
-		case !p.Proven:
-			returned = swarm.Latest(returned, unlinked)
-		case unlinked.After(ch.run.lastEvent):
-			returned = swarm.Latest(returned, ch.run.lastEvent)
+		if !p.Proven { // a process behind a broken link is only connected through a relay to a leader
+			returned = swarm.Latest(returned, ch.unlinkedAt[h])
 		}
 		isSettled := other == p.viewer || p.asked.Sub(returned) >= world.AfterReturn
 		if isSettled && (slices.Contains(missing, h.Name) || slices.Contains(missing, h.Config.Bind)) {
@@ -222,10 +218,15 @@ func (ch *pageChecker) followVoters() {
 // checkDead checks that the page names the dead voters that its process knew, once gossip has had
 // the time to notice their death.
 func (ch *pageChecker) checkDead(p page) {
-	missing := p.missing()
+	named := p.missing()
+	for _, m := range p.Members {
+		if m.State != diagnose.Alive {
+			named = append(named, m.Name)
+		}
+	}
 	for s, v := range ch.knownVoters {
 		isNoticed := !v.diedAt.IsZero() && p.asked.Sub(v.diedAt) >= base.GossipDelay+pageAge
-		if isNoticed && v.knownBy[p.node] && !ch.runsAgain(s.host.Name) && !slices.Contains(missing, s.host.Name) {
+		if isNoticed && v.knownBy[p.node] && !ch.runsAgain(s.host.Name) && !slices.Contains(named, s.host.Name) {
 			p.isWrong("doesn't name the voter %s, which died %s ago", s.host.Name, p.asked.Sub(v.diedAt))
 		}
 	}

@@ -37,7 +37,7 @@ var announcements = []struct {
 	{regexp.MustCompile(`Locks held by \S+ expired? by ` + clockTime), (*timeChecker).lockHasLasted},
 }
 
-var replacement = regexp.MustCompile(`(\S+) \(\S+\) (?:failed|left) at \S+ \S+ replaces it in (\d+) s`)
+var replacement = regexp.MustCompile(`(\S+) \(\S+\) (?:failed|left|stopped answering the leader \S+) at \S+ \S+ replaces it in (\d+) s`)
 
 // timeChecker checks the forecasts of a run. Only the test's goroutine uses it.
 type timeChecker struct {
