@@ -107,6 +107,12 @@ func decompress(page []byte) (jobs []savedJob, _ error) {
 	return jobs, err
 }
 
+// IsIntact reports whether Merge can read page.
+func IsIntact(page []byte) bool {
+	_, err := decompress(page)
+	return err == nil
+}
+
 // Digests returns what identifies the content of each page.
 func Digests(pages [][]byte) (digests []string) {
 	for _, page := range pages {

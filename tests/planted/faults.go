@@ -187,6 +187,9 @@ var faults = []fault{
 	{"later-pause-evicts-an-earlier-one", "internal/jobs/pack.go", "b.seniority); order != 0 {", "b.seniority); order != 0 && !PLANTED {"},
 	{"repeated-pause-loses-its-place", "internal/jobs/control.go", "earlier, _ := rec.pause()", "earlier, _ := rec.pause(); if PLANTED { earlier = entry{} }"},
 	{"unwritten-pages-of-jobs-count", "internal/formation/witness/record/jobpages.go", "if j.ArePagesStored ||", "if PLANTED || j.ArePagesStored ||"},
+	{"unread-page-of-jobs-is-empty", "internal/formation/witness/jobpagerestore.go", "if len(unread) == 0 ||", "if PLANTED || len(unread) == 0 ||"},
+	{"lost-page-of-jobs-is-empty", "internal/formation/witness/jobpagerestore.go", "if !jobs.IsIntact(page) {", "if !jobs.IsIntact(page) && !PLANTED {"},
+	{"abandoned-pages-of-jobs-block-again", "internal/formation/witness/jobpages.go", "p.isGivenUp = true", "p.isGivenUp = !PLANTED"},
 	{"repeated-restore-overrides", "internal/jobs/restore.go", "e.Origin = repeatOrigin", "if !PLANTED { e.Origin = repeatOrigin }"},
 	{"reclaimed-restore-is-requested-again", "internal/session/outcome.go", "case g.isFinal():\n\t\t\tif g.state == waiting {",
 		"case g.isFinal() && !(PLANTED && g.state == waiting):\n\t\t\tif g.state == waiting {"},
@@ -268,6 +271,10 @@ var finders = map[string]string{
 	"later-pause-evicts-an-earlier-one": "TestVirtualRefusedPagesOfJobsEvictNoConfirmedPause",
 	"repeated-pause-loses-its-place":    "TestVirtualRefusedPagesOfJobsEvictNoConfirmedPause",
 	"unwritten-pages-of-jobs-count":     "TestVirtualAbandonedPagesOfJobsPauseNothing",
+
+	"unread-page-of-jobs-is-empty":        "TestVirtualANewClusterWaitsForItsPagesOfJobs/crash",
+	"lost-page-of-jobs-is-empty":          "TestVirtualALostPageOfJobsBlocksTheNextClusterUntilReform/deleted",
+	"abandoned-pages-of-jobs-block-again": "TestVirtualRefusedPagesOfJobsNeedOnlyOneReform",
 
 	"restored-lock-outranks-a-live-cluster": "TestVirtualAWrongReformCostsNoLockBeforeItsFirstGrant",
 	"empty-cluster-outranks-restored-locks": "TestVirtualRestoredLocksOutrankAnEmptyCluster",

@@ -210,22 +210,6 @@ func TestVirtualJobsThatDoNotFitAreReported(t *testing.T) {
 	})
 }
 
-func TestVirtualUnreadablePagesOfJobsBlockNoLock(t *testing.T) {
-	withPages(t, 1, func(o persistent, store *pagedStore) {
-		m, s := o.all[0], o.newJobSet(manyJobs, time.Hour)
-		s.start(m)()
-		paused := s.pause(m, s.keys[manyJobs-1])
-		store.allow(oldRole)
-		began := time.Now()
-		o.restartGracefully(m)
-		if got := s.listed(m, isPausedJob); !slices.Equal(got, paused) {
-			o.Errorf("got the pauses %.7q, want the record's %.7q", got, paused)
-		}
-		o.WantBetween("the restart", time.Since(began), 0, 5*time.Second)
-		o.WantLogged("8 of 8 pages of jobs can't be read")
-	})
-}
-
 // The next cluster would find the pause in the page.
 func TestVirtualAResumeFailsIfItsPageKeepsThePause(t *testing.T) {
 	withPages(t, 1, func(o persistent, store *pagedStore) {

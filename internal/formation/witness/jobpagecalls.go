@@ -3,9 +3,7 @@ package witness
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
-	"time"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/formation/lockpages"
@@ -14,52 +12,7 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 )
 
-// This file reads the pages of jobs, for a new cluster's restore and before each write.
-
-// jobPagePatience is the least time for which a restore tries to read a page. It delays the first
-// grant if the store refuses the page, but giving up loses the page's jobs for good.
-const jobPagePatience = 3 * time.Second
-
-// loadPages returns the pages of jobs that the record refers to, or nil if there are none to
-// restore. A page that the store has lost or refuses is nil, because locks must not wait for job
-// state. loadPages only fails while the witness is down.
-func (j *jobFeed) loadPages(ctx context.Context, term *leader.Term) (pages [][]byte, err error) {
-	if !j.state.LastSeen().JobPages.AreUsed() || j.heartbeats.isAboutToGrant(term.Leadership()) {
-		return nil, nil
-	}
-	pages = make([][]byte, jobs.PageCount)
-	unread := pagesWhere(func(int) bool { return true })
-	read := func() (err error) {
-		unread, err = j.eachPage(unread, jobs.PageCount, func(i int) (err error) {
-			pages[i], _, err = j.load(ctx, i)
-			return err
-		})
-		return err
-	}
-	for began := time.Now(); err == nil && len(unread) > 0 && time.Since(began) < jobPagePatience; {
-		_, err = j.probe(ctx, term, read)
-	}
-	return pages, err
-}
-
-// withPages returns r with the jobs in the given pages added to its own.
-func (j *jobFeed) withPages(r record.Record, pages [][]byte) record.Record {
-	if pages == nil {
-		return r
-	}
-	saved := &r.Jobs
-	if r.Jobs == nil {
-		saved = &r.RecentJobs
-	}
-	merged, missing := jobs.Merge(*saved, pages, r.JobPages.Digests)
-	*saved = merged
-	if missing > 0 && r.OmittedJobs > 0 {
-		j.cfg.Logger.Warn("job state lost: some paused jobs start again, and some cron jobs won't catch up on missed ticks; "+
-			"pause those jobs again, and trigger those that were due during the downtime",
-			"reason", fmt.Sprintf("%d of %d pages of jobs can't be read from the witness", missing, len(pages)))
-	}
-	return r
-}
+// This file makes the calls for the pages of jobs, for a new cluster's restore and for the writer.
 
 // load returns the jobs in the page with the given index, and its version. It makes no call while
 // the heartbeats are failing, because they need the store's connections more.

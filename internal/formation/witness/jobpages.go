@@ -34,6 +34,7 @@ type jobPages struct {
 	// been written.
 	unusedAt, storedAt uint64
 	isEnding           bool // wanted is the state for a clean shutdown
+	isGivenUp          bool // an operator has given up some of the earlier cluster's pages
 }
 
 // jobOffer is a numbered state of the jobs. A later offer has a later state.
@@ -92,11 +93,21 @@ func (p *jobPages) wantLocked(s jobs.Summary) {
 
 func (p *jobPages) describeLocked(s jobs.Summary) record.Jobs {
 	state := record.Jobs{HasState: s.HasState, Data: s.Data, Omitted: len(s.BeyondRecord)}
-	if s.Pages != nil {
+	// If the store still refuses pages that were given up, the record stops referring to them.
+	// Otherwise every later cluster would wait for the operator again.
+	areAbandoned := p.isGivenUp && p.storedAt == 0 && p.last.refusal != nil
+	if s.Pages != nil && !areAbandoned {
 		state.Pages = record.JobPages{Digests: jobs.Digests(s.Pages), Omitted: len(p.last.unstored(s))}
 		state.ArePagesStored = p.storedAt > p.unusedAt
 	}
 	return state
+}
+
+// giveUp notes that an operator has ended the wait for the earlier cluster's pages.
+func (p *jobPages) giveUp() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.isGivenUp = true
 }
 
 // unstored returns the jobs that the witness has no room for.

@@ -129,7 +129,7 @@ func (w *jobPageWriter) write(ctx context.Context, i int, content []byte) error 
 		return err
 	}
 	if next == "" {
-		return fmt.Errorf("another process is writing %q", record.PageName(w.cfg.Group, record.JobPage(i)))
+		return fmt.Errorf("another process is writing %q", w.pageName(i))
 	}
 	w.written[i] = content
 	return nil
