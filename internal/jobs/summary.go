@@ -55,5 +55,11 @@ func (s Selection) HasCommand(key string) bool {
 	return j != nil && j.hasCommand()
 }
 
+// HasPause reports whether s has the job with the given key, and that job is paused.
+func (s Selection) HasPause(key string) bool {
+	j := s[url.PathEscape(key)]
+	return j != nil && j.Paused
+}
+
 // Loss describes what is lost with the jobs in s.
 func (s Selection) Loss() Loss { return lossOf(slices.SortedFunc(maps.Values(s), byImportance)...) }

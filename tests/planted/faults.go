@@ -182,7 +182,9 @@ var faults = []fault{
 	{"job-command-needs-no-witness", "internal/jobs/control.go", "if err := s.Keeper.AwaitSaved(ctx, s.key); err != nil {",
 		"if PLANTED { return nil }; if err := s.Keeper.AwaitSaved(ctx, s.key); err != nil {"},
 	{"old-page-of-jobs-is-final", "internal/jobs/restore.go", "if j.IsStale {", "if j.IsStale && !PLANTED {"},
-	{"job-command-needs-no-page", "internal/formation/witness/jobs.go", "|| offer.InRecord.HasCommand(key) {", "|| PLANTED || offer.InRecord.HasCommand(key) {"},
+	{"job-command-needs-no-page", "internal/formation/witness/jobs.go", "|| offer.Pages == nil ||", "|| PLANTED || offer.Pages == nil ||"},
+	{"trigger-confirms-a-resume", "internal/formation/witness/jobs.go", "offer.InRecord.HasPause(key) {",
+		"offer.InRecord.HasPause(key) || PLANTED && offer.InRecord.HasCommand(key) {"},
 	{"resume-ignores-an-old-page", "internal/formation/witness/jobs.go", "if mayBeUndone ||", "if mayBeUndone && !PLANTED ||"},
 	{"later-pause-evicts-an-earlier-one", "internal/jobs/pack.go", "b.seniority); order != 0 {", "b.seniority); order != 0 && !PLANTED {"},
 	{"repeated-pause-loses-its-place", "internal/jobs/control.go", "earlier, _ := rec.pause()", "earlier, _ := rec.pause(); if PLANTED { earlier = entry{} }"},
@@ -267,6 +269,7 @@ var finders = map[string]string{
 
 	"old-page-of-jobs-is-final":         "TestVirtualAnOldPageOfJobsRepeatsNoTick",
 	"job-command-needs-no-page":         "TestVirtualAJobCommandWaitsForItsPage",
+	"trigger-confirms-a-resume":         "TestVirtualATriggerConfirmsNoResume",
 	"resume-ignores-an-old-page":        "TestVirtualAResumeFailsIfItsPageKeepsThePause",
 	"later-pause-evicts-an-earlier-one": "TestVirtualRefusedPagesOfJobsEvictNoConfirmedPause",
 	"repeated-pause-loses-its-place":    "TestVirtualRefusedPagesOfJobsEvictNoConfirmedPause",

@@ -225,6 +225,37 @@ func TestVirtualAResumeFailsIfItsPageKeepsThePause(t *testing.T) {
 	})
 }
 
+// A trigger only keeps its job in the record until the run starts. The page then decides again.
+func TestVirtualATriggerConfirmsNoResume(t *testing.T) {
+	withPages(t, 1, func(o persistent, store *pagedStore) {
+		m, s := o.all[0], o.newJobSet(manyJobs, time.Hour)
+		s.start(m)()
+		cluster, key := m.Cluster(), s.keys[manyJobs-1]+"-busy"
+		ctx, cancel := context.WithCancel(o.T.Context())
+		defer cancel()
+		runsEnd := make(chan struct{})
+		go cluster.RunCron(ctx, key, s, func(context.Context, time.Time) error { <-runsEnd; return nil })
+		o.Succeeds(cluster.TriggerJob(o.Until(time.Minute), key)) // this run delays the next trigger's
+		s.pause(m, key)
+		time.Sleep(jobsStored)
+
+		store.failWrites()
+		// Both commands take effect, even if they aren't stored. The repeated resume then finds the
+		// trigger, as one does that a concurrent trigger overtakes.
+		_ = cluster.ResumeJob(o.Until(time.Minute), key)
+		_ = cluster.TriggerJob(o.Until(time.Minute), key)
+		err := cluster.ResumeJob(o.Until(time.Minute), key)
+		close(runsEnd)
+		if err != nil {
+			o.WantFailure("ResumeJob", err, "the pages are read-only", distlock.ErrLimit)
+			return
+		}
+		time.Sleep(jobsStored)
+		cancel()
+		s.wantPausedAfterCrash(m, nil)
+	})
+}
+
 // The pages keep the pauses from when they were last needed.
 func TestVirtualAbandonedPagesOfJobsPauseNothing(t *testing.T) {
 	withPages(t, 1, func(o persistent, store *pagedStore) {
