@@ -47,7 +47,8 @@ type Facts struct {
 	RefusedLock time.Duration `json:"RefusedLock,omitempty"`
 	// NoRoom is why the witness recently had no room for a long lock, or "".
 	NoRoom string `json:"NoRoom,omitempty"`
-	// UnknownLocks says why a new cluster can't tell which keys are held, or is "".
+	// UnknownLocks says why a new cluster can't tell which keys are held or which jobs are paused,
+	// or is "".
 	UnknownLocks string `json:"MissingPage,omitempty"`
 	// PagesRefusal is why the leader may not use the witness's pages, or "".
 	PagesRefusal string `json:"PagesRefusal,omitempty"`

@@ -18,7 +18,7 @@ func (v *Facts) unknownLocks() {
 	if v.UnknownLocks == "" {
 		return
 	}
-	v.alarm(noLocks, Finding{ID: "missing-page", Text: "The new cluster can't tell which keys are held.", Help: sentence(v.UnknownLocks)})
+	v.alarm(noLocks, Finding{ID: "missing-page", Text: "The new cluster can't tell which keys are held, or which jobs are paused.", Help: sentence(v.UnknownLocks)})
 	if len(v.Gone) == 0 { // missing processes come first
 		v.Gone = []string{UnknownHolders}
 	}
