@@ -24,7 +24,8 @@ type Status struct {
 	Grants bool
 	Reason string    // why it isn't granting yet, for operators; "" once it is
 	End    time.Time // when it will start granting; zero if unknown
-	// HasUnknownLocks means that it can't tell which keys are held, so it waits for Reform.
+	// HasUnknownLocks means that it can't tell which keys are held or which jobs are paused, so it
+	// waits for Reform.
 	HasUnknownLocks bool
 }
 

@@ -135,7 +135,8 @@ func (rf *Reformer) confirmAtLeader(ctx context.Context, gone []string) error {
 }
 
 // GiveUpLocks ends the leader's wait for an earlier cluster's detached locks that it doesn't know.
-// The operator guarantees that their holders have stopped. It fails if there is no such wait.
+// The operator guarantees that their holders have stopped. It also ends the wait for unreadable
+// pages of jobs, and fails if there is neither wait.
 func (rf *Reformer) GiveUpLocks(ctx context.Context) error {
 	_, err := rf.Host.AskLeader(ctx, wire.CallGiveUpLocks, nil)
 	return err
