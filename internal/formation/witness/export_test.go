@@ -1,8 +1,11 @@
 package witness
 
 import (
+	"time"
+
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/formation/witness/record"
+	"github.com/godistlock/distlock/internal/leader"
 )
 
 // This file lets package witness_test take single steps of a Witness.
@@ -35,5 +38,16 @@ func (w *Witness) WriteRecord(c record.Change) error {
 }
 
 func (w *Witness) FollowOnce() error { return w.followOnce() }
+
+// SpendPace counts writes that the store's pace only allows within d, so that the next page waits.
+func (w *Witness) SpendPace(d time.Duration) {
+	w.client.pacer.enable()
+	w.client.pacer.count(int((pacedBurst + d) * pacedBytesPerSecond / time.Second))
+}
+
+func (w *Witness) WriteJobPage(term *leader.Term, content []byte) error {
+	writer := jobPageWriter{jobFeed: w.jobFeed, pages: newJobPages(term)}
+	return writer.write(w.ctx, 0, content)
+}
 
 func LeaseRequestOf(caller record.Server) []byte { return encodeLeaseRequest(true, caller) }
