@@ -58,7 +58,10 @@ var faults = []fault{
 	{"late-report-undoes-an-unlock", "internal/leader/restore.go", "if !isCovered && !wasUnlocked {", "if PLANTED || !isCovered && !wasUnlocked {"},
 	{"first-start-refuses-long-locks", "internal/carryover/handler.go", "h.witness.IsConfigured() && view.IsNew()",
 		"!PLANTED && h.witness.IsConfigured() && view.IsNew()"},
-	{"stored-lock-misses-its-value", "internal/formation/lockpages/callers.go", "if needsValue &&", "if !PLANTED && needsValue &&"},
+	{"stored-lock-misses-its-value", "internal/formation/lockpages/entry.go", "return old.IsCooldown() &&", "return !PLANTED && old.IsCooldown() &&"},
+	{"short-lock-misses-its-value", "internal/formation/lockpages/book.go", "case predatesValue(e.Restored, l.Restored):",
+		"case PLANTED && predatesValue(e.Restored, l.Restored) && millis(l.Lasts()) <= wire.ShortLimit: l.Value = nil; e.change(l, now)\n" +
+			"case predatesValue(e.Restored, l.Restored):"},
 	{"lost-page-is-not-rewritten", "internal/formation/lockpages/verify.go", "if err != nil || version == p.version {",
 		"if PLANTED || err != nil || version == p.version {"},
 
@@ -312,6 +315,7 @@ var finders = map[string]string{
 	"late-report-undoes-an-unlock":      "TestVirtualAnUnlockDuringTheOutageIsFinal/no_witness/0s",
 	"first-start-refuses-long-locks":    "TestVirtualALongLockAtTheFirstStartWaitsForTheGracePeriod",
 	"stored-lock-misses-its-value":      "TestVirtualALockThatIsStoredBeforeItIsDetachedGetsItsValue",
+	"short-lock-misses-its-value":       "TestVirtualALockThatBecomesShortWhenItIsDetachedKeepsItsValue/an_extension",
 	"lost-page-is-not-rewritten":        "TestVirtualARunningClusterWritesLostPagesAgain/a_quiet_page_is_deleted",
 
 	"page-call-is-cancelled-early": "TestVirtualPagesOnAFullDatabaseCostNoOrdinaryLock/it_stalls",

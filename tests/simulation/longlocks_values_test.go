@@ -96,6 +96,31 @@ func TestVirtualALockThatIsStoredBeforeItIsDetachedGetsItsValue(t *testing.T) {
 	})
 }
 
+// Until it is detached, this lock lasts for a SessionTTL and its cooldown, which makes it a long one.
+func TestVirtualALockThatBecomesShortWhenItIsDetachedKeepsItsValue(t *testing.T) {
+	extend := func(o persistent, l *distlock.Lock) { o.Succeeds(l.Extend(o.Until(world.AMoment), time.Hour)) }
+	for name, then := range map[string]func(persistent, *distlock.Lock){
+		"an extension": extend,
+		"a new leader and an extension": func(o persistent, l *distlock.Lock) {
+			time.Sleep(time.Second) // only a voter that has caught up can win
+			o.changeLeader()
+			extend(o, l)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSecret(t, 3, func(o persistent, _ *pagedStore) {
+				const expiry = 8 * time.Second
+				o.Net.SetDelays(100*time.Millisecond, 0)
+				l := o.lockWithValue(o.all[2], "k", distlock.Detached(expiry), distlock.Cooldown(wire.ShortLimit-expiry))
+				o.Net.SetDelays(time.Millisecond, 0)
+				then(o, l)
+				o.crashAndRestart(o.all...)
+				o.wantValue(o.all[0], "k", valueOf("k"))
+			})
+		})
+	}
+}
+
 func TestVirtualASurvivorReportsAValue(t *testing.T) {
 	for name, survivor := range map[string]func(o persistent) (holder *world.Member, crashed []*world.Member){
 		"a voter":    func(o persistent) (*world.Member, []*world.Member) { return o.all[0], o.all[:2] },

@@ -14,7 +14,8 @@ import (
 // I/O, and reads no clock.
 //
 // Invariant: a lock stays in its page until it ends. Pages are written independently, so a lock
-// that moved could be in neither page when the cluster fails.
+// that moved could be in neither page when the cluster fails. It may only move while no caller
+// relies on its copy (see predatesValue).
 
 // lightPage is the size up to which a page attracts new locks. Each change rewrites its whole page,
 // so locks that come and go should not share one with many that stay.
@@ -94,16 +95,15 @@ func (b *book) live(id uint64) *entry {
 	return nil
 }
 
-// put makes the book agree with l, and returns its entry. An existing entry keeps its value.
+// put makes the book agree with l, and returns its entry. An entry keeps its value, so one
+// that predates the value is replaced.
 func (b *book) put(l raftfsm.PersistentLock, now time.Time) *entry {
 	e := b.live(l.Fence)
-	if e == nil {
-		e = &entry{PersistentLock: l, seen: now, size: record.SizeOf(l.Restored)}
-		b.entries[l.Fence], b.unplaced = e, append(b.unplaced, e)
-		b.arrivals++
-		return e
-	}
 	switch {
+	case e == nil:
+		return b.add(l, now)
+	case predatesValue(e.Restored, l.Restored):
+		return b.replace(e, l, now)
 	case e.isUnchanged(l):
 	case e.isRenewedWithinStoredTime(l):
 		e.renewWithinStoredTime(l, now)
@@ -113,13 +113,20 @@ func (b *book) put(l raftfsm.PersistentLock, now time.Time) *entry {
 	return e
 }
 
-// withValue replaces e with a new entry that has the given value, and so may need another page. No
-// caller may have learned of e's lock.
-func (b *book) withValue(e *entry, value []byte, now time.Time) *entry {
-	l := e.PersistentLock
-	l.Value = value
+// add returns a new, unplaced entry for l.
+func (b *book) add(l raftfsm.PersistentLock, now time.Time) *entry {
+	e := &entry{PersistentLock: l, seen: now, size: record.SizeOf(l.Restored)}
+	b.entries[l.Fence], b.unplaced = e, append(b.unplaced, e)
+	b.arrivals++
+	return e
+}
+
+// replace ends old, and returns a new entry for l, whose value may need another page.
+func (b *book) replace(old *entry, l raftfsm.PersistentLock, now time.Time) *entry {
 	b.remove(l.Fence, now)
-	return b.put(l, e.seen)
+	e := b.add(l, now)
+	e.replaced, e.isFromEarlierTerm = old, old.isFromEarlierTerm
+	return e
 }
 
 // takeArrivals returns how many entries were added since the last call.
@@ -191,7 +198,11 @@ func (b *book) load(p *page, copies []wire.Restored) {
 		p.changed++
 		e := b.live(l.Fence)
 		if e == nil {
-			b.noteEnded(p, l)
+			b.entries[l.Fence] = p.noteEnded(l)
+			continue
+		}
+		if predatesValue(l, e.Restored) {
+			e.replaced = p.noteEnded(l)
 			continue
 		}
 		if e.page != nil {
@@ -207,10 +218,11 @@ func (b *book) load(p *page, copies []wire.Restored) {
 	}
 }
 
-// noteEnded notes that p has a copy of a lock that has ended, so that its Unlock can wait for p.
-func (b *book) noteEnded(p *page, l wire.Restored) {
+// noteEnded returns an entry for a copy that p must lose, so that a caller can wait for that.
+func (p *page) noteEnded(l wire.Restored) *entry {
 	e := &entry{PersistentLock: raftfsm.PersistentLock{Restored: l}, page: p, needs: p.changed, hasEnded: true}
-	b.entries[l.Fence], p.removed = e, append(p.removed, e)
+	p.removed = append(p.removed, e)
+	return e
 }
 
 // isLoaded reports whether all pages are loaded.

@@ -102,6 +102,36 @@ func TestAnEntryKeepsItsHolderAfterTheSessionHasEnded(t *testing.T) {
 	}
 }
 
+func TestACopyFromBeforeTheValueIsReplaced(t *testing.T) {
+	attached, withValue := detached(1, 0, time.Minute), detached(1, 2, time.Second)
+	attached.Check, withValue.Value = wire.NoHandle, []byte("sealed")
+	for name, detach := range map[string]func() (*book, *entry){
+		"in this term": func() (*book, *entry) {
+			b, _, _ := bookWith(attached)
+			return b, b.put(withValue, began)
+		},
+		"in an earlier term": func() (*book, *entry) {
+			b := newBook(1)
+			e := b.put(withValue, began)
+			b.load(b.pages[1], []wire.Restored{attached.Restored})
+			return b, e
+		},
+	} {
+		b, e := detach()
+		p := b.pages[1]
+		if e.replaced == nil || e.replaced.page != p || e.replaced.isStored() {
+			t.Fatalf("%s: got the replaced entry %+v, want one that waits for its page", name, e.replaced)
+		}
+		b.fillPages(b.waiting())
+		if got := p.content(began); len(got.Held) > 0 || len(got.Timed) != 1 || string(got.Timed[0].Value) != "sealed" {
+			t.Errorf("%s: got the page %+v, want only the copy with the value", name, got)
+		}
+		if b.markSaved(p, p.changed); !e.replaced.isStored() || b.live(1) != e {
+			t.Errorf("%s: got the entry %+v after the write, want the new one alone", name, b.live(1))
+		}
+	}
+}
+
 func TestAWriteOnlyStoresTheChangesBeforeIt(t *testing.T) {
 	b, p, e := bookWith(detached(1, 1, time.Hour))
 	b.put(detached(1, 2, time.Hour), began)

@@ -32,10 +32,18 @@ type entry struct {
 	size  int
 	page  *page  // nil while the entry is unplaced
 	needs uint64 // the change of its page that must be saved before a caller learns of the lock
+	// replaced is the lock's entry from before it had a value, or nil. That copy must be gone before a
+	// caller relies on this one, or the next cluster could restore it instead.
+	replaced *entry
 
 	isFromEarlierTerm bool // so it may be in a page that isn't loaded yet
 	hasEnded          bool
 }
+
+// predatesValue reports whether old is from before l was detached, and so lacks l's value. A lock
+// with a cooldown can be stored in that state. No caller relies on such a copy: it waits for the
+// detached one, or for the record to cover a short lock.
+func predatesValue(old, l wire.Restored) bool { return old.IsCooldown() && len(l.Value) > 0 }
 
 // isStored reports whether e's page has what the state says about the lock.
 func (e *entry) isStored() bool { return e.page != nil && e.page.saved >= e.needs }

@@ -34,12 +34,9 @@ func newSealer(keys [][]byte) (s sealer) {
 	return s
 }
 
-// keepsValueOf reports whether l has a value, and there is a secret to seal it with.
-func (s sealer) keepsValueOf(l wire.Restored) bool { return len(s) > 0 && len(l.Value) > 0 }
-
-// seal returns what to store for l's value, which is nil unless keepsValueOf is true.
+// seal returns what to store for l's value. That is nil if l has none, or if there is no secret.
 func (s sealer) seal(l wire.Restored) []byte {
-	if !s.keepsValueOf(l) {
+	if len(s) == 0 || len(l.Value) == 0 {
 		return nil
 	}
 	return s[0].Seal(nil, nil, l.Value, idOf(l))
