@@ -96,7 +96,7 @@ func TestVirtualALockThatIsStoredBeforeItIsDetachedGetsItsValue(t *testing.T) {
 	})
 }
 
-// Until it is detached, this lock lasts for a SessionTTL and its cooldown, which makes it a long one.
+// Until it is detached, this lock lasts for a SessionTTL and its cooldown, so it is stored.
 func TestVirtualALockThatBecomesShortWhenItIsDetachedKeepsItsValue(t *testing.T) {
 	extend := func(o persistent, l *distlock.Lock) { o.Succeeds(l.Extend(o.Until(world.AMoment), time.Hour)) }
 	for name, then := range map[string]func(persistent, *distlock.Lock){
