@@ -115,7 +115,7 @@ func (j *jobFeed) pageName(i int) string { return record.PageName(j.cfg.Group, r
 // during a witness outage, because giving the pages up wouldn't end that wait.
 func (j *jobFeed) unknownJobs(term *leader.Term) error {
 	r := j.readerOf(term).restore.Load()
-	if r == nil || r.isDone() || time.Since(r.began) < reportJobPagesAfter || j.state.Failure() != nil {
+	if r == nil || r.isDone() || time.Since(r.began) < reportJobPagesAfter || j.isWitnessDown() {
 		return nil
 	}
 	failure := r.failure()
@@ -126,6 +126,8 @@ func (j *jobFeed) unknownJobs(term *leader.Term) error {
 		"let every process read %q to %q, or run Reform to go on without their jobs' pauses and history (%w)",
 		j.pageName(0), j.pageName(jobs.PageCount-1), failure)
 }
+
+func (j *jobFeed) isWitnessDown() bool { return j.state.Failure() != nil }
 
 // giveUpPages ends the wait that unknownJobs reports, and reports whether there was one.
 func (j *jobFeed) giveUpPages(term *leader.Term) (hadWait bool) {
