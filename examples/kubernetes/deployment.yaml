@@ -1,5 +1,5 @@
 # A typical application. The library only needs the lines marked "locks"; copy those into your own
-# Deployment. Create the Secret and apply locks.yaml first (see README.md).
+# Deployment. Create the Secret and apply locks.yaml first (see docs/kubernetes.md).
 #
 # If your pods are already running, keep their group: a different group forms a separate cluster. If
 # they don't have a witness yet, see "Adding the witness" in docs/upgrading.md.

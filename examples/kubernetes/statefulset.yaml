@@ -2,7 +2,7 @@
 # README.md explains the unusual settings. Create the Secret first.
 #
 # These shops have no witness, which is unsafe with network policies on k3s and k0s. See
-# "Checklist without a witness" in docs/deploying.md.
+# "Other combinations" in docs/deploying.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -118,7 +118,7 @@ spec:
             - -status=:8090 # for the probes and Prometheus; no Service exposes it
             - -grace=10s # leaving takes up to 15 s more
           env:
-            - name: DISTLOCK_SECRET # README.md shows how to create the Secret
+            - name: DISTLOCK_SECRET # docs/kubernetes.md shows how to create the Secret
               valueFrom:
                 secretKeyRef:
                   name: shop-locks

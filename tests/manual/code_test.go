@@ -90,10 +90,10 @@ func useResults(body *ast.BlockStmt) (uses string) {
 }
 
 // goBlocks returns the Go blocks of all pages, by the directory of the module that can compile
-// them. It omits those that are a part of a recipe or of the example service.
+// them. It omits those that are a part of a recipe.
 func goBlocks(t *testing.T) map[string][]block {
 	var recipes string
-	for _, file := range files(t, `^(tests/external|contrib/internal)/.*/recipes?_test\.go$|^examples/(service/main|recipes/\w+/[a-z]+)\.go$`) {
+	for _, file := range files(t, `^(tests/external|contrib/internal)/.*/recipes?_test\.go$|^examples/recipes/\w+/[a-z]+\.go$`) {
 		recipes += strings.ReplaceAll(read(t, file), "\t", "")
 	}
 	modules := map[string][]block{}
@@ -231,14 +231,4 @@ func TestReadmeQuotesThePerformancePage(t *testing.T) {
 			t.Errorf("the README says %s, and neither docs/performance.md nor the table of binary sizes does", figure)
 		}
 	}
-}
-
-func TestCompleteMainIsTheExample(t *testing.T) {
-	example := read(t, "examples/service/main.go")
-	for _, b := range blocksOf(t, "go", "docs/getting-started.md") {
-		if strings.Contains(b.code, "RunCron(") && strings.Contains(example, b.code) {
-			return
-		}
-	}
-	t.Error("docs/getting-started.md does not show the main of examples/service")
 }

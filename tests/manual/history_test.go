@@ -10,14 +10,16 @@ import (
 	"testing"
 )
 
+const earlierVersions = "docs/earlier-versions.md"
+
 // A new user needs only the present product. Old releases belong in the changelog, the upgrade
-// steps and the security advisories.
+// steps and the page for earlier versions.
 func TestPagesTellNoHistory(t *testing.T) {
 	history := historyPattern(t)
-	exempt := regexp.MustCompile(`(CHANGELOG|CONTRIBUTING|SECURITY|upgrading)\.md$|^(docs/contributing|tests)/`)
+	exempt := regexp.MustCompile(`(CHANGELOG|CONTRIBUTING|upgrading|earlier-versions)\.md$|^(docs/contributing|tests)/`)
 	for _, page := range slices.DeleteFunc(files(t, `\.md$`), exempt.MatchString) {
 		for _, found := range history.FindAllString(read(t, page), -1) {
-			t.Errorf("%s says %q; move that to docs/upgrading.md", page, found)
+			t.Errorf("%s says %q; move that to docs/earlier-versions.md", page, found)
 		}
 	}
 }
@@ -30,22 +32,23 @@ func TestOnlyTheTableOfVersionsNamesCommits(t *testing.T) {
 	}
 	// A directory may have the name of a commit.
 	hash := regexp.MustCompile(`[^/](` + strings.Join(commits, "|") + `)`)
+	row := regexp.MustCompile("(?m)^\\| v\\S+ \\| `(\\w+)` \\|$")
+	tables := read(t, "CHANGELOG.md") + read(t, earlierVersions)
+	for _, commit := range commits {
+		if !strings.Contains(tables, "| `"+commit+"` |") {
+			t.Errorf("neither CHANGELOG.md nor %s gives %s a version", earlierVersions, commit)
+		}
+	}
 	for _, page := range files(t, `\.md$`) {
 		text := read(t, page)
-		if page == "CHANGELOG.md" {
-			for _, commit := range commits {
-				before, after, found := strings.Cut(text, "| `"+commit+"` |")
-				if !found {
-					t.Errorf("the table in CHANGELOG.md gives %s no version", commit)
-				}
-				text = before + after
-			}
+		if page == "CHANGELOG.md" || page == earlierVersions {
+			text = row.ReplaceAllString(text, "")
 		}
-		if page == "docs/upgrading.md" { // git needs the commit, because that release has no tag
+		if page == earlierVersions { // git needs the commit, because that release has no tag
 			text = strings.Replace(text, "git -C distlock checkout f28536ae", "", 1)
 		}
 		for _, m := range hash.FindAllStringSubmatch(text, -1) {
-			t.Errorf("%s names the commit %s; use its version from CHANGELOG.md", page, m[1])
+			t.Errorf("%s names the commit %s; use its version", page, m[1])
 		}
 	}
 }
@@ -57,7 +60,7 @@ func TestDocCommentsTellNoHistory(t *testing.T) {
 		for _, comment := range publicComments(t, read(t, file)) {
 			count++
 			for _, found := range history.FindAllString(comment, -1) {
-				t.Errorf("a doc comment in %s says %q; move that to docs/upgrading.md", file, found)
+				t.Errorf("a doc comment in %s says %q; move that to docs/earlier-versions.md", file, found)
 			}
 		}
 	}
@@ -66,12 +69,13 @@ func TestDocCommentsTellNoHistory(t *testing.T) {
 	}
 }
 
-// historyPattern matches the name of each earlier release in the changelog and in the
+// historyPattern matches the name of each earlier release in the tables of versions and in the
 // list of the compatibility tests, and phrases that mean an old release.
 func historyPattern(t *testing.T) *regexp.Regexp {
 	current := currentVersion(t)
 	patterns := []string{`(earlier|older|old|previous|former|first)\s+(releases?|builds?)`, `formerly`}
-	for file, name := range map[string]string{"CHANGELOG.md": `(?m)^(?:##|\|) (v\S+)`, "tests/compat/releases.txt": `(?m)^(\w\S*)`} {
+	const version = `(?m)^(?:##|\|) (v\S+)`
+	for file, name := range map[string]string{"CHANGELOG.md": version, earlierVersions: version, "tests/compat/releases.txt": `(?m)^(\w\S*)`} {
 		for _, m := range regexp.MustCompile(name).FindAllStringSubmatch(read(t, file), -1) {
 			if m[1] != current {
 				patterns = append(patterns, regexp.QuoteMeta(m[1]))

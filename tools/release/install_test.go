@@ -66,9 +66,9 @@ func installAll(t *testing.T, env []string, query string) {
 // exists in the history.
 func TestTheConverterBuildsAsDocumented(t *testing.T) {
 	steps := regexp.MustCompile(`(git clone .*)\s+(git .* checkout (\w+))\s+(go .*)\s+(\S+) -out `).
-		FindStringSubmatch(read(root, "docs/upgrading.md"))
+		FindStringSubmatch(read(root, "docs/earlier-versions.md"))
 	if steps == nil {
-		t.Fatal("got no commands from docs/upgrading.md, want those that build the converter")
+		t.Fatal("got no commands from docs/earlier-versions.md, want those that build the converter")
 	}
 	clone, checkout, commit, build, converter := steps[1], steps[2], steps[3], steps[4], steps[5]
 	source := read(root, "internal/replica/store/legacy.go")

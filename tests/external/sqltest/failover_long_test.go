@@ -16,11 +16,11 @@ import (
 	"github.com/godistlock/distlock/distlocktest"
 )
 
-// The tests in this file run the setup under "Managed PostgreSQL" in docs/deploying.md, with its
-// real timeouts. The cases mostly wait, so they run together and count as one parallel test.
+// The tests in this file run the setup under "Managed PostgreSQL" in docs/database-witness.md, with
+// its real timeouts. The cases mostly wait, so they run together and count as one parallel test.
 func TestLongManagedFailover(t *testing.T) {
 	t.Parallel()
-	setting := fromManual(t, "deploying.md", "### Managed PostgreSQL", "`DISTLOCK_WITNESS_TIMEOUT=(\\w+)`")
+	setting := fromManual(t, "database-witness.md", "### Managed PostgreSQL", "`DISTLOCK_WITNESS_TIMEOUT=(\\w+)`")
 	recommended, err := time.ParseDuration(setting)
 	if err != nil {
 		t.Fatal(err)

@@ -29,11 +29,11 @@ func (d database) installOldTrigger(t *testing.T, db *sql.DB, g distlock.SQLGuar
 	exec(t, db, "UPDATE "+g.Table+" SET admitted_at = 1 WHERE LENGTH("+d.key()+") = 0")
 }
 
-// dropTriggerStatements runs the upgrade guide's query for d, and returns the statements that it
+// dropTriggerStatements runs the manual's query for d, and returns the statements that it
 // lists.
 func (d database) dropTriggerStatements(t *testing.T, db *sql.DB) (statements []string) {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/upgrading.md")
+	page, err := os.ReadFile("../../../docs/earlier-versions.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func (d database) dropTriggerStatements(t *testing.T, db *sql.DB) (statements []
 	query, _, _ = strings.Cut(query, ";")
 	rows, err := db.QueryContext(t.Context(), query)
 	if err != nil {
-		t.Fatalf("%q from docs/upgrading.md: got %v, want nil", query, err)
+		t.Fatalf("%q from docs/earlier-versions.md: got %v, want nil", query, err)
 	}
 	defer rows.Close()
 	for rows.Next() {

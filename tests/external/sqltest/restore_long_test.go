@@ -48,9 +48,11 @@ func runbookBlock(t *testing.T, language string) string {
 	return fromManual(t, "runbook.md", "## Restoring the database", "(?s)```"+language+"\n(.*?)```")
 }
 
-// copyRecord returns step 3 as an operator would paste it, into a shell with default options.
+// copyRecord returns step 3 as an operator would paste it, into a shell with default options. That
+// step refers to "Moving the witness" in docs/upgrading.md.
 func copyRecord(t *testing.T, servers *ownPostgres, oldDSN, newDSN string) *osexec.Cmd {
-	cmd := servers.command("sh", "-c", runbookBlock(t, "sh"))
+	script := fromManual(t, "upgrading.md", "### Moving the witness", "(?s)```sh\n(.*?)```")
+	cmd := servers.command("sh", "-c", script)
 	cmd.Env = append(cmd.Env, "PATH="+servers.bin+":"+os.Getenv("PATH"), "OLD_DSN="+oldDSN, "NEW_DSN="+newDSN)
 	return cmd
 }
