@@ -7,22 +7,13 @@
 //	curl -X POST 127.0.0.1:8080/order
 //	curl -u anna:demo 127.0.0.1:8090/
 //
-// That runs a single process. For a cluster, set these instead on each of three machines. The
-// processes find each other through the witness:
+// That runs a single process. For a cluster, follow the page for [Kubernetes], [a database witness]
+// or [fixed machines]. SHOP_ADMIN serves /startupz, /livez, /readyz, /metrics and the dashboard, so
+// keep it private.
 //
-//	DISTLOCK_GROUP=shop
-//	DISTLOCK_BIND=:7950
-//	DISTLOCK_SECRET_FILE=/run/secrets/distlock
-//	SHOP_DSN=…
-//	SHOP_HTTP=:8080
-//	SHOP_ADMIN=:8090
-//	SHOP_ADMIN_PASSWORD=…
-//	SHOP_METRICS_PASSWORD=…
-//
-// SHOP_ADMIN serves /startupz, /livez, /readyz, /metrics and the dashboard, so keep it private. See
-// [distlock.ConfigFromEnv] for the other variables. [On Kubernetes], a Lease is the witness.
-//
-// [On Kubernetes]: https://github.com/godistlock/distlock/blob/main/docs/kubernetes.md
+// [Kubernetes]: https://github.com/godistlock/distlock/blob/main/docs/kubernetes.md
+// [a database witness]: https://github.com/godistlock/distlock/blob/main/docs/database-witness.md
+// [fixed machines]: https://github.com/godistlock/distlock/blob/main/docs/fixed-machines.md
 package main
 
 import (
@@ -60,7 +51,8 @@ func main() {
 	go func() { fail(cluster.RunSingleton(ctx, "mailer", sendMail)) }()
 	go func() { fail(cluster.RunCron(ctx, "report", distlock.Daily(3, 0, time.UTC), writeReport)) }()
 	go func() { fail(cluster.RunCron(ctx, "prune", distlock.Daily(4, 0, time.UTC), store.prune)) }()
-	// Drain in-flight orders, wait for the jobs, then leave the cluster.
+	// Drain in-flight orders, wait for the jobs, then leave the cluster. Allow the process more
+	// than this timeout to exit. It also exits if the cluster stops, so have it restarted.
 	if err := cluster.LeaveWhenDone(ctx, 25*time.Second, shop.Shutdown); err != nil || signalled.Err() == nil {
 		log.Fatal(errors.Join(context.Cause(ctx), err))
 	}
@@ -73,7 +65,9 @@ func config() distlock.Config {
 	}
 	cfg.Operator = operator // authorizes access to the dashboard
 	// A laptop has no Bind. It runs alone without a witness, so give it its own database.
-	if cfg.Bind != "" {
+	// A cluster on disk has no witness either: it would never take over, but still lose its locks
+	// in a database outage.
+	if cfg.Bind != "" && cfg.DataDir == "" {
 		// The witness has its own pool, so that a traffic spike can't starve it.
 		cfg.Witness = distlock.SQLWitness{DB: openPool(), Dialect: distlock.Postgres}
 	}

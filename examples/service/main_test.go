@@ -161,6 +161,29 @@ func TestServesAndStops(t *testing.T) {
 	}
 }
 
+func TestHasAWitnessOnlyInAClusterInMemory(t *testing.T) {
+	t.Setenv("SHOP_DSN", "postgres://localhost/shop") // a pool only connects when it is used
+	t.Setenv("DISTLOCK_INSECURE", "true")
+	t.Setenv("DISTLOCK_GROUP", "shop")
+	for name, c := range map[string]struct {
+		env         map[string]string
+		wantWitness bool
+	}{
+		"a laptop":  {map[string]string{"DISTLOCK_EXPECT": "1"}, false},
+		"in memory": {map[string]string{"DISTLOCK_BIND": ":7950"}, true},
+		"on disk":   {map[string]string{"DISTLOCK_BIND": ":7950", "DISTLOCK_DATA_DIR": t.TempDir()}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for variable, value := range c.env {
+				t.Setenv(variable, value)
+			}
+			if got := config().Witness != nil; got != c.wantWitness {
+				t.Errorf("config() has a witness: got %v, want %v", got, c.wantWitness)
+			}
+		})
+	}
+}
+
 func TestStoreRejectsAFormerHolderEvenAfterPruning(t *testing.T) {
 	t.Setenv("SHOP_DSN", database(t))
 	store, locker := openStore(t.Context()), distlocktest.NewLocker(t)
