@@ -30,10 +30,10 @@ type Fence uint64
 //
 // Authenticate clients before calling Admit, because one high token can lock everyone else out.
 //
-// Guards are designed for exclusive locks. The manual has a [checklist], and alternatives for
+// Guards are designed for exclusive locks. The manual lists your [duties], and alternatives for
 // [shared locks] and semaphores.
 //
-// [checklist]: https://github.com/godistlock/distlock/blob/main/docs/fencing.md#checklist
+// [duties]: https://github.com/godistlock/distlock/blob/main/docs/guarantees.md#rule-2-use-a-guard
 // [shared locks]: https://github.com/godistlock/distlock/blob/main/docs/fencing.md#shared-locks
 type Guard interface {
 	// Admit returns an error matching ErrStaleFence if a higher token has been admitted for key. Equal

@@ -96,7 +96,7 @@ func TTL(d time.Duration) LockOption {
 // That applies to a single process and on loopback too, because a restart would free the key early.
 // Only distlocktest accepts any duration, so a call can pass there and fail in production.
 //
-// [costs]: https://github.com/godistlock/distlock/blob/main/docs/locks.md#detached-locks
+// [costs]: https://github.com/godistlock/distlock/blob/main/docs/detached.md
 func Detached(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.detached = d

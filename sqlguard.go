@@ -14,12 +14,12 @@ import (
 
 // SQLGuard stops a process that has lost its lock from writing to your database. It records each
 // key's highest fencing token in a table. Call CreateTable once, then [SQLGuard.Tx] for each
-// transaction. Follow the fencing [checklist], and look up the settings for your [database].
+// transaction. Read the [duties] of fencing, and look up the settings for your [database].
 //
 // A SQLGuard is stateless and safe for concurrent use. As with your own queries, database/sql and
 // the driver may still use a method's context after the call has returned.
 //
-// [checklist]: https://github.com/godistlock/distlock/blob/main/docs/fencing.md#checklist
+// [duties]: https://github.com/godistlock/distlock/blob/main/docs/guarantees.md#rule-2-use-a-guard
 // [database]: https://github.com/godistlock/distlock/blob/main/docs/databases.md
 type SQLGuard struct {
 	Dialect Dialect

@@ -17,8 +17,8 @@ import (
 //
 // All processes must connect to the same writable database, and a database failover must not lose
 // commits. Otherwise two clusters can grant the same lock (split brain). Look up the settings for
-// your [database], and follow the checklist under
-// https://github.com/godistlock/distlock/blob/main/docs/deploying.md#with-a-database-as-the-witness
+// your [database], and follow the rules in
+// https://github.com/godistlock/distlock/blob/main/docs/database-witness.md
 //
 // An invalid field shuts the Cluster down right after Start. With other mistakes, such as a
 // read-only server or a Dialect that does not match the driver, the process waits and logs the
@@ -40,7 +40,7 @@ type SQLWitness struct {
 	Dialect Dialect
 
 	// Table is the table's name, following the same rules as SQLGuard.Table. The default is
-	// "distlock_witness". In PostgreSQL, include the schema; see
+	// "distlock_witness". For schemas in PostgreSQL, see
 	// https://github.com/godistlock/distlock/blob/main/docs/databases.md#postgresql-schemas.
 	Table string
 }

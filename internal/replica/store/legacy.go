@@ -24,7 +24,7 @@ func checkNotLegacy(dir string) error {
 		"keep the directory, stop all processes of the cluster, build the converter with "+
 		"\"git clone https://github.com/godistlock/distlock && git -C distlock checkout f28536ae && "+
 		"go -C distlock/cmd/distlock-convert build -o ../../../\", and run \"./distlock-convert -out NEW_DIR OLD_DIR...\" "+
-		"once, with the directories of all processes; see \"Converting a DataDir\" in docs/upgrading.md", dir)
+		"once, with the directories of all processes; see \"Converting a DataDir\" in docs/earlier-versions.md", dir)
 }
 
 // isLegacyIdentity reports whether p starts like a v0.0.1 identity file. That format also has
