@@ -8,7 +8,7 @@
 // until the lock expires, and blocks its own Mutex forever, because the Mutex can't tell it from an
 // Unlock that is merely late.
 //
-// [the manual]: https://github.com/godistlock/distlock/blob/main/docs/existing-service.md
+// [the manual]: https://github.com/godistlock/distlock/blob/main/docs/detached.md
 package mutex
 
 import (

@@ -53,7 +53,7 @@ type Event struct {
 func (f *Fleet) FirstStart() Event {
 	wait := fixture.DefaultSessionTTL // the grace period
 	if f.Setup == Database {
-		wait += world.DefaultTimeout // see "The first start" in docs/deploying.md
+		wait += world.DefaultTimeout // see "The first start" in docs/database-witness.md
 	}
 	return Event{Name: "the first start", Cost: forAll(election + wait), happen: f.startAll}
 }

@@ -20,10 +20,10 @@ type Setup string
 const (
 	// Kubernetes is examples/kubernetes/deployment.yaml with incluster.Configure.
 	Kubernetes Setup = "kubernetes"
-	// Database is "With a database as the witness" in docs/deploying.md, on a platform that gives
+	// Database is the setup of docs/database-witness.md, on a platform that gives
 	// each process a new name and address.
 	Database Setup = "database"
-	// Machines is "Fixed machines" in docs/deploying.md, with a DataDir and no witness.
+	// Machines is the setup of docs/fixed-machines.md, with a DataDir and no witness.
 	Machines Setup = "machines"
 )
 
