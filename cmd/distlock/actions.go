@@ -151,6 +151,7 @@ func (c *call) reform() error {
 		question, done = "Has their work stopped?", "The cluster no longer waits for those locks."
 		line("Reform ends the wait for the detached locks and cooldowns that the cluster does not know. It keeps all other locks.")
 		line("It treats their holders, named " + diagnose.UnknownHolders + " here, as stopped.")
+		line("If the cluster is waiting for pages of jobs, the jobs in those pages lose their pauses and history.")
 	} else {
 		line("Reform discards all held locks, except detached ones that the witness or a remaining process knows of.")
 		line(diagnose.PausesAfterReform)

@@ -571,6 +571,7 @@ function askGiveUp() {
   const { gone } = view;
   ask(`Reform ${view.group}`, { endpoint: 'reform', news: () => reformNews(gone) },
     el('p', {}, 'The cluster will stop waiting for the detached locks and cooldowns that it does not know. It keeps all other locks.'),
+    el('p', {}, 'If it is waiting for pages of jobs, the jobs in those pages lose their pauses and history.'),
     el('p', {}, el('b', {}, 'If one of their holders is still working, two processes may hold the same lock.')),
     confirmation(gone[0], 'The work under those locks has stopped'));
 }

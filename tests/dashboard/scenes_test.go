@@ -11,6 +11,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/testkit/verdict"
 )
@@ -274,7 +275,9 @@ func (s *stage) pausedLeader() {
 	s.Pause(leader)
 	s.repair = func() { s.Resume(leader) }
 	s.sell(0)
-	time.Sleep(reported)
+	time.Sleep(2 * time.Second)
+	wantAnswer(s.t, s.client, "", "stopped answering the leader", "!Start m")
+	time.Sleep(base.GossipDelay)
 	wantAnswer(s.t, s.client, "overview", `"state":"failed"[^}]*"behind":null`)
 }
 
