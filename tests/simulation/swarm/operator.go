@@ -3,6 +3,7 @@
 package swarm
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -343,18 +344,37 @@ func (s *Swarm) useWrongName(step swarmStep) {
 }
 
 // Reform requests a Reform on r, through the API or the "reform" file. It reports whether the
-// request was made without an error.
+// request was made without an error. Like a real operator, it retries if the error says so. That
+// happens when a process exits while it is being notified.
 func (s *Swarm) Reform(r *world.Replica, gone ...string) bool {
+	const retries = 3
+	err := s.requestReform(r, gone)
+	for range retries {
+		if err == nil || !strings.Contains(err.Error(), "try again") {
+			break
+		}
+		s.Wait(time.Second)
+		err = s.requestReform(r, gone)
+		if err != nil && strings.Contains(err.Error(), "nothing to fix") {
+			return true // the processes that were notified have already formed the next cluster
+		}
+	}
+	return err == nil
+}
+
+var errCannotAsk = errors.New("the process can't be asked for a Reform")
+
+func (s *Swarm) requestReform(r *world.Replica, gone []string) error {
 	select {
 	case r.Busy <- struct{}{}: // block restarts, which would modify r.Config
 		defer func() { <-r.Busy }()
 	default:
-		return false
+		return errCannotAsk
 	}
 	var err error
 	switch c := r.Cluster(); {
 	case r.Clock.Stopped() || s.Host(r).Gone.Load():
-		return false
+		return errCannotAsk
 	case c != nil:
 		s.reformed = true // even a failed call may take effect
 		err = c.Reform(s.World.Until(2*time.Second), gone...)
@@ -365,10 +385,10 @@ func (s *Swarm) Reform(r *world.Replica, gone ...string) bool {
 		s.WaitFor(2*time.Second, func() bool { return len(gone)+len(reportedMissing(r)) > 0 })
 		err = writeReformFile(r, slices.Concat(gone, reportedMissing(r)))
 	default:
-		return false
+		return errCannotAsk
 	}
 	s.Record("Reform on %s: %v", r.Name, err)
-	return err == nil
+	return err
 }
 
 func writeReformFile(r *world.Replica, gone []string) error {
