@@ -12,6 +12,7 @@ const (
 	majorityWasHit   allowance = "lost lock: most voters were dead, troubled or cut off from the holder"
 	leaderWasHit     allowance = "lost lock: a fault has hit the leader, and SessionTTL is below its default"
 	witnessWasHit    allowance = "lost lock: the witness was in trouble"
+	dataDirsEndedIt  allowance = "lost lock: the cluster has ended, because only a DataDir could replace a voter"
 	secondClusterRan allowance = "lost lock: a broken condition has allowed another cluster"
 )
 

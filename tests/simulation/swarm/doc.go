@@ -57,5 +57,6 @@
 //	reports.go      what clusters report about cron jobs
 //	refusals.go     which request explains an ErrHeld or ErrBusy
 //	ledger.go       which fault explains a lost lock
+//	earlyend.go     when adding DataDir may terminate a cluster early
 //	allowances.go   every exception that the checkers make
 package swarm

@@ -10,6 +10,7 @@ import (
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/testkit/fixture"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -32,8 +33,9 @@ type faultLedger struct {
 
 // observedServer is the most recent process seen using a given server ID.
 type observedServer struct {
-	host *Host
-	node *node.Node
+	host  *Host
+	node  *node.Node
+	state *raftfsm.FSM // kept after the server has stopped; nil if the host has never run Raft
 }
 
 // runs reports whether the server can still respond. A server that is leaving can't: it stops its
@@ -134,7 +136,9 @@ func (l *faultLedger) follow() {
 	for world.SleepWithin(l.swarm.Ctx, observeEvery) {
 		l.observeAllRoles()
 		for _, h := range l.swarm.AllHosts() {
-			if c := h.Cluster(); c != nil {
+			// A process that has just abandoned its cluster has no voters. That is a consequence of the
+			// cluster's termination, so it must not count as its cause.
+			if c := h.Cluster(); c != nil && !world.ClusterOf(c).IsZero() {
 				l.observeCause(h, world.ClusterOf(c))
 			}
 		}
@@ -166,7 +170,7 @@ func (l *faultLedger) observeRoles(h *Host) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.servers[id.Server] = observedServer{h, n}
+	l.servers[id.Server] = observedServer{h, n, h.state.Load()}
 	if term != nil && len(voters) > 0 && term.Number >= l.clusters[id.Cluster].term {
 		l.clusters[id.Cluster] = observedCluster{term.Number, id.Server, voters}
 	}
@@ -229,10 +233,13 @@ func (c observedCluster) mostVoters(are func(server wire.UUID) bool) bool {
 // there is none.
 func (l *faultLedger) explainLoss(h *Host, cluster wire.UUID) allowance {
 	cause := l.observeCause(h, cluster)
-	if time.Since(cause.at) > time.Duration(l.swarm.longestTTL.Load()) {
-		return ""
+	switch {
+	case time.Since(cause.at) <= time.Duration(l.swarm.longestTTL.Load()):
+		return cause.allowance
+	case l.hasEndedForDataDirs(cluster):
+		return dataDirsEndedIt
 	}
-	return cause.allowance
+	return ""
 }
 
 // lastLossLocked returns when the last of c's voters vanished, or the zero time if none has.
