@@ -137,5 +137,12 @@ func (r *LocalRaft) setDiskHangs(on bool) {
 // muted.
 func (r *LocalRaft) mute(on bool) { r.raftHost.Mux().Mute(wire.KindRaft, on) }
 
-// MuteForever permanently stops Raft's traffic.
-func (r *LocalRaft) MuteForever() { r.raftHost.Mux().MuteForever(wire.KindRaft) }
+// MuteForever permanently stops Raft's traffic. A leader also steps down, because its pending
+// entries can no longer commit. They would hold up the end of its term, and with it the shutdown,
+// until it noticed that the voters are unresponsive.
+func (r *LocalRaft) MuteForever() {
+	r.raftHost.Mux().MuteForever(wire.KindRaft)
+	if rep := r.replica.Load(); rep != nil {
+		rep.Resign(rep.Raft.CurrentTerm())
+	}
+}

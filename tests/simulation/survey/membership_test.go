@@ -5,6 +5,7 @@ package survey_test
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -107,6 +108,26 @@ func TestVirtualSurveyOfAFullStopThatTheLeaderBegins(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An entry that is pending when the leader sends its leave notice can never commit, so the shutdown
+// must not wait for it. In a full stop, the term may have ended by then, because the leader closes
+// its lease first. The test takes these last steps of Leave itself, because the window is narrow.
+func TestVirtualSurveyOfAStopDuringACommit(t *testing.T) {
+	withFleet(t, 3, func(f *fleet) {
+		leader := f.Leader()
+		node := leader.Node()
+		term := node.Term()
+		var committer sync.WaitGroup
+		defer committer.Wait()
+		committer.Go(func() { _ = term.Barrier(f.ctx) }) // fails when the term ends
+		time.Sleep(roundTrip / 4)
+		term.EndAsync()
+		f.report("Leave notice and Close during a commit", f.roundTrips(func() error {
+			node.LeaveNotices.Send()
+			return leader.Cluster().Close()
+		}), leaderLeaveTrips)
+	})
 }
 
 // stopAll measures how long all members take to leave. Each first calls delay with its index.
