@@ -163,9 +163,11 @@ func (r *RaftRunner) stopReplica() error {
 	r.identity.setRaftCluster(wire.UUID{})
 	r.Host.Notify()
 	// End our leadership term before shutting Raft down, because Raft never responds to a proposal it
-	// receives while shutting down.
+	// receives while shutting down. Step down first, or pending entries could keep the term waiting
+	// for voters that have abandoned the cluster too.
 	if term := r.Host.Term(); term != nil && term.Replica == rep {
 		defer r.raftHost.PauseTerms()()
+		rep.Resign(term.Number)
 		term.End()
 	}
 	err := rep.Shutdown()

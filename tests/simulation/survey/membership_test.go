@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -126,6 +127,29 @@ func TestVirtualSurveyOfAStopDuringACommit(t *testing.T) {
 		f.report("Leave notice and Close during a commit", f.roundTrips(func() error {
 			node.LeaveNotices.Send()
 			return leader.Cluster().Close()
+		}), leaderLeaveTrips)
+	})
+}
+
+// Once a cluster has terminated, its followers may abandon it before its leader does. The leader
+// must not wait for an entry that they will never acknowledge, because that would delay its Leave.
+func TestVirtualSurveyOfATerminationDuringACommit(t *testing.T) {
+	withFleet(t, 3, func(f *fleet) {
+		members := f.LeaderFirst()
+		node := members[0].Node()
+		term := node.Term()
+		_, err := term.Propose(f.ctx, raftfsm.Retire{Term: term.Number})
+		f.Succeeds(err)
+		for _, follower := range members[1:] {
+			follower.Unplug()
+		}
+		var committer sync.WaitGroup
+		defer committer.Wait()
+		committer.Go(func() { _ = term.Barrier(f.ctx) }) // fails when the term ends
+		f.Within(time.Minute, "the leader abandons the cluster", func() bool { return !node.LocalRaft.Runs() })
+		f.report("Stopping Raft during a commit", f.roundTrips(func() error {
+			f.Within(time.Minute, "the leader stops Raft", func() bool { return node.LocalRaft.View() == nil })
+			return nil
 		}), leaderLeaveTrips)
 	})
 }
