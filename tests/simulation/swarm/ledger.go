@@ -136,8 +136,8 @@ func (l *faultLedger) follow() {
 	for world.SleepWithin(l.swarm.Ctx, observeEvery) {
 		l.observeAllRoles()
 		for _, h := range l.swarm.AllHosts() {
-			// A process that has just abandoned its cluster has no voters. That is a consequence of the
-			// cluster's termination, so it must not count as its cause.
+			// A process that has just abandoned its cluster has no voters. That is a consequence
+			// of the cluster's termination, so it must not count as its cause.
 			if c := h.Cluster(); c != nil && !world.ClusterOf(c).IsZero() {
 				l.observeCause(h, world.ClusterOf(c))
 			}

@@ -24,7 +24,7 @@ func TestVirtualTheOperatorRetriesReform(t *testing.T) {
 		s.restartEmpty(far)
 		s.Wait(advice.GoneAfter / 2) // neither Join times out near this time
 
-		// Both are notified simultaneously, so far's notification is in flight when near gets its own.
+		// Both are notified together, so far's notification is in flight when near gets its own.
 		s.delayTo([]*world.Replica{far}, 50*time.Millisecond, time.Second)
 		s.Background(far, func() {
 			for began := time.Now(); near.RunningNode().ClusterID() == old && time.Since(began) < time.Second; {
