@@ -39,12 +39,16 @@ func (f *fleet) joinClient() (m *world.Member, roundTrips float64) {
 	})
 }
 
-// leave measures m's Leave, and checks that no survivor mistakes it for a failure.
-func (f *fleet) leave(what string, m *world.Member, most float64) {
+// leave measures m's Leave, and checks that no survivor mistakes it for a failure. Unplugged
+// members aren't survivors, because they can't hear of it.
+func (f *fleet) leave(what string, m *world.Member, most float64, unplugged ...*world.Member) {
 	f.report(what, f.roundTrips(func() error { return m.Leave(f.ctx) }), most)
 	for _, wait := range []time.Duration{survivorsLearnIn, beforeAnyFailures} {
 		time.Sleep(wait)
 		for _, survivor := range f.Running() {
+			if slices.Contains(unplugged, survivor) {
+				continue
+			}
 			members := survivor.Cluster().Status().Members
 			if i := slices.IndexFunc(members, func(o distlock.Member) bool { return o.Name == m.Config.Name }); i >= 0 && members[i].State != "left" {
 				f.Errorf("%s lists %s as %s, want left", survivor.Config.Name, m.Config.Name, members[i].State)
@@ -68,8 +72,9 @@ func TestVirtualSurveyOfAClient(t *testing.T) {
 func TestVirtualSurveyOfAClientBesideADeadVoter(t *testing.T) {
 	withFleet(t, 3, func(f *fleet) {
 		m, _ := f.joinClient()
-		f.LeaderFirst()[1].Unplug()
-		f.leave("Leave of a client, after a voter has died", m, clientLeaveTrips)
+		dead := f.LeaderFirst()[1]
+		dead.Unplug()
+		f.leave("Leave of a client, after a voter has died", m, clientLeaveTrips, dead)
 	})
 }
 
