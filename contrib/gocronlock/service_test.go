@@ -24,7 +24,7 @@ const (
 	locksPerRun = 2
 	// afterTakeover is how much longer all keys may wait after a takeover, because of the Locker.
 	afterTakeover = 20 * time.Second
-	// lateExpiry is how late a gap can expire, from "Rare cases" in docs/locks.md.
+	// lateExpiry is how late a gap can expire, from "Rare cases" in docs/detached.md.
 	lateExpiry = 15 * time.Second
 )
 

@@ -33,9 +33,9 @@
 //	  resources: [pods]
 //	  verbs: [get] # only for the Platform
 //
-// The numbered Leases are pages. Each stores about 100 detached locks or cooldowns that last over
-// 30 seconds, and is created on first use. Number them from 1 without a gap. Once they are full,
-// further such locks fail with [distlock.ErrLimit]. If the Role has none, the cluster can hold only
+// The numbered Leases are pages. Each stores about 100 detached locks of over 30 seconds or
+// cooldowns of over 20, and is created on first use. Number them from 1 without a gap. Once they
+// are full, further such locks fail with [distlock.ErrLimit]. Without any, a cluster can hold only
 // about 15 such locks, and each process logs a warning at startup.
 //
 // A Group that is not a valid object name, such as "My Shop", becomes "group-my-shop-" followed by
@@ -72,8 +72,8 @@ func Configure(cfg *distlock.Config) error { return incluster.Configure(cfg) }
 //
 // Give the witness a dedicated client. Each client has a single rate limiter (5 QPS by default),
 // and if your application exhausts it, the witness is throttled too and the cluster stalls. If you
-// use detached locks or cooldowns of over 30 seconds, turn the limiter off with a QPS of -1,
-// because each of them is a write.
+// use detached locks of over 30 seconds or cooldowns of over 20, turn the limiter off with a QPS of
+// -1, because each of them is a write.
 //
 // This witness can't read the API server's clock, so the time during which no process runs doesn't
 // count towards a lock's expiry.

@@ -127,7 +127,7 @@ func (p *Process) List() []Metric {
 		if w.InUse {
 			l.add("gauge", "witness_lease_left_seconds", "How long this process could lead without another witness call. A follower gets its lease from the leader.", w.LeaseLeft.Seconds())
 			l.counter("witness_takeovers_total", "Takeovers counted in the group's witness record.", w.Takeovers)
-			l.add("counter", "witness_paced_seconds_total", "Time for which this process, as the leader, slowed down long locks to protect the Kubernetes API server.", w.Paced.Seconds())
+			l.add("counter", "witness_paced_seconds_total", "Time for which this process, as the leader, slowed down detached locks to protect the Kubernetes API server.", w.Paced.Seconds())
 		}
 	}
 	if led := p.AsLeader; led != nil {
@@ -149,7 +149,7 @@ func (p *Process) List() []Metric {
 		l.counter("cluster_expirations_total", "Locks that timed out or lost their session. "+total, c.Expirations)
 		l.gauge("cluster_voters", "Voters.", c.Voters)
 		l.gauge("cluster_voters_answering", "Voters responding to the leader.", c.VotersResponding)
-		l.add("gauge", "cluster_pages_used_ratio", "How full the witness is with long locks. At 1, another one of average size fails with ErrLimit.", c.PagesUsed)
+		l.add("gauge", "cluster_pages_used_ratio", "How full the witness is with detached locks and cooldowns. At 1, another one of average size fails with ErrLimit.", c.PagesUsed)
 		l.gauge("cluster_voters_expected", "Config.Voters, or 1 if Expect is set to 1 and a witness is in use.", c.VotersExpected)
 		l.flag("cluster_alone", "1 if the cluster is a single process without peers (the no-peers finding).", c.Alone)
 		l.gauge("cluster_verdict", "Dashboard status: 0 is green, 1 is amber, 2 is red.", c.Verdict)

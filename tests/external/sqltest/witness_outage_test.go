@@ -247,7 +247,7 @@ func TestWitnessWithASmallPoolResumesAfterASilence(t *testing.T) {
 }
 
 // A primary that has lost its synchronous standby must not acknowledge a swap. PostgreSQL does so
-// only if somebody cancels the statement, as docs/databases.md says.
+// only if somebody cancels the statement, as docs/database-witness.md says.
 func TestOnlyACancelAcknowledgesAnUnreplicatedSwap(t *testing.T) {
 	t.Parallel()
 	dsn, _ := newOwnPostgres(t).primary("--synchronous_standby_names=gone")

@@ -74,7 +74,7 @@ func TestTheSampleOfPairsNamesCells(t *testing.T) {
 	}
 }
 
-// pairSetup is a recommended setup of docs/deploying.md.
+// pairSetup is a recommended setup of the README.
 type pairSetup struct {
 	name string
 	use  func(*swarm.Plan)

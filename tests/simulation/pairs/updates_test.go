@@ -13,7 +13,7 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// This file has the updates of the table of pairs. They follow docs/deploying.md.
+// This file has the updates of the table of pairs. They follow the setup pages.
 // Both builds are the present one; tests/compat rolls back to the releases.
 
 // probeEvery is how often the orchestrator asks whether a new process has started.

@@ -33,8 +33,8 @@ const (
 	HeartbeatsWithoutJobs = 74e6 / 2
 	HeartbeatsWithJobs    = 640e6 / 2
 
-	// etcdShare is what a service may add to etcd in ten minutes, from "What the witness uses" in
-	// docs/kubernetes.md. leaseOverhead is the most that etcd keeps beside each record.
+	// etcdShare is what a service may add to etcd in ten minutes, from "On Kubernetes" in
+	// docs/detached.md. leaseOverhead is the most that etcd keeps beside each record.
 	etcdShare     = 250e6
 	leaseOverhead = 2800
 )

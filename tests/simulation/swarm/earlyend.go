@@ -9,8 +9,8 @@ import (
 )
 
 // hasEndedForDataDirs reports whether cluster has terminated in the one case that
-// docs/upgrading.md describes under "Add DataDir": it is in memory and has no witness, a failed
-// voter has returned with a DataDir, and no in-memory process can replace that voter.
+// docs/upgrading.md describes under "Adding or removing a DataDir": it is in memory and has no
+// witness, a failed voter has returned with a DataDir, and no in-memory process can replace it.
 func (l *faultLedger) hasEndedForDataDirs(cluster wire.UUID) bool {
 	hosts := l.swarm.AllHosts()
 	l.mu.Lock()
