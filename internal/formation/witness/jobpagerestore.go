@@ -34,13 +34,14 @@ const (
 
 // A jobPageRestore is one term's attempt to read the pages. It is safe for concurrent use.
 type jobPageRestore struct {
-	began time.Time
-	done  <-chan struct{} // closed when the pages are read or given up, or the term is over
-	end   context.CancelFunc
+	done <-chan struct{} // closed when the pages are read or given up, or the term is over
+	end  context.CancelFunc
 
 	mu       sync.Mutex // guards the fields below
 	pages    [][]byte   // nil for a page that hasn't been read
 	failures []error    // why each page hasn't been read, or nil
+	// since is when the reads began, or when the witness was last seen to be down.
+	since time.Time
 }
 
 // awaitPages returns the pages of jobs that the record refers to, with nil for those that an
@@ -54,7 +55,7 @@ func (j *jobFeed) awaitPages(ctx context.Context, term *leader.Term) ([][]byte, 
 		if !referred.AreUsed() {
 			return nil, lockpages.Wait{}
 		}
-		r = j.beginRestore(ctx, term, min(len(referred.Digests), jobs.PageCount))
+		r = j.beginRestore(ctx, term, pagesWhere(referred.Includes))
 		reader.restore.Store(r)
 	}
 	if err := base.Sleep(ctx, base.RefreshInterval, r.done); err != nil {
@@ -63,21 +64,23 @@ func (j *jobFeed) awaitPages(ctx context.Context, term *leader.Term) ([][]byte, 
 	if r.isDone() {
 		return r.result(), lockpages.Wait{}
 	}
-	if err := j.state.Failure(); err != nil {
-		return nil, lockpages.Wait{Reason: fmt.Errorf("the previous cluster's jobs must be restored first: %w", err), IsBlocked: true}
-	}
 	if err := j.unknownJobs(term); err != nil {
 		return nil, lockpages.Wait{Reason: err, IsBlocked: true}
+	}
+	if err := j.state.Failure(); err != nil {
+		return nil, lockpages.Wait{Reason: fmt.Errorf("the previous cluster's jobs must be restored first: %w", err), IsBlocked: true}
 	}
 	return nil, lockpages.Wait{Reason: errors.New("the previous cluster's jobs are being restored; no action is needed")}
 }
 
-// beginRestore starts to read the given number of pages.
-func (j *jobFeed) beginRestore(ctx context.Context, term *leader.Term, count int) *jobPageRestore {
+// beginRestore starts to read the pages with the given indexes.
+func (j *jobFeed) beginRestore(ctx context.Context, term *leader.Term, unread []int) *jobPageRestore {
 	ctx, end := context.WithCancel(ctx)
-	r := &jobPageRestore{began: time.Now(), done: ctx.Done(), end: end, pages: make([][]byte, count)}
-	for i := range count {
-		r.failures = append(r.failures, fmt.Errorf("the witness has not returned %q yet", j.pageName(i)))
+	r := &jobPageRestore{
+		done: ctx.Done(), end: end, pages: make([][]byte, jobs.PageCount), failures: make([]error, jobs.PageCount), since: time.Now(),
+	}
+	for _, i := range unread {
+		r.failures[i] = fmt.Errorf("the witness has not returned %q yet", j.pageName(i))
 	}
 	read := func(i int) error {
 		page, err := j.loadIntact(ctx, i)
@@ -86,7 +89,6 @@ func (j *jobFeed) beginRestore(ctx context.Context, term *leader.Term, count int
 	}
 	term.Go(func() { // exits when ctx is done
 		defer end()
-		unread := pagesWhere(func(i int) bool { return i < count })
 		for backoff := jobPageBackoff; ; backoff = min(2*backoff, maxJobPageBackoff) {
 			unread, _ = j.eachPage(unread, jobs.PageCount, read) // r has the errors
 			if len(unread) == 0 || base.Sleep(ctx, backoff, nil) != nil {
@@ -115,7 +117,7 @@ func (j *jobFeed) pageName(i int) string { return record.PageName(j.cfg.Group, r
 // during a witness outage, because giving the pages up wouldn't end that wait.
 func (j *jobFeed) unknownJobs(term *leader.Term) error {
 	r := j.readerOf(term).restore.Load()
-	if r == nil || r.isDone() || time.Since(r.began) < reportJobPagesAfter || j.isWitnessDown() {
+	if r == nil || r.isDone() || r.triedFor(j.isWitnessDown()) < reportJobPagesAfter {
 		return nil
 	}
 	failure := r.failure()
@@ -135,8 +137,9 @@ func (j *jobFeed) giveUpPages(term *leader.Term) (hadWait bool) {
 		return false
 	}
 	reader := j.readerOf(term)
-	reader.pages.giveUp()
-	reader.restore.Load().end()
+	r := reader.restore.Load()
+	reader.pages.giveUp(r.unread())
+	r.end()
 	return true
 }
 
@@ -173,6 +176,24 @@ func (r *jobPageRestore) note(i int, page []byte, failure error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.pages[i], r.failures[i] = page, failure
+}
+
+// triedFor returns how long the reads have had a working witness. An outage begins that time again,
+// because the errors that it leaves behind say nothing about the pages.
+func (r *jobPageRestore) triedFor(isWitnessDown bool) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if isWitnessDown {
+		r.since = time.Now()
+	}
+	return time.Since(r.since)
+}
+
+// unread returns the indexes of the pages that are still to be read.
+func (r *jobPageRestore) unread() []int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return pagesWhere(func(i int) bool { return r.failures[i] != nil })
 }
 
 // failure returns why the first of the unread pages hasn't been read, or nil if all are.

@@ -33,8 +33,8 @@ type jobPages struct {
 	// unusedAt is the latest offer that needed no pages, and storedAt the latest whose pages have all
 	// been written.
 	unusedAt, storedAt uint64
-	isEnding           bool // wanted is the state for a clean shutdown
-	isGivenUp          bool // an operator has given up some of the earlier cluster's pages
+	isEnding           bool  // wanted is the state for a clean shutdown
+	givenUp            []int // the earlier cluster's pages that an operator has given up
 }
 
 // jobOffer is a numbered state of the jobs. A later offer has a later state.
@@ -93,21 +93,19 @@ func (p *jobPages) wantLocked(s jobs.Summary) {
 
 func (p *jobPages) describeLocked(s jobs.Summary) record.Jobs {
 	state := record.Jobs{HasState: s.HasState, Data: s.Data, Omitted: len(s.BeyondRecord)}
-	// If the store still refuses pages that were given up, the record stops referring to them.
-	// Otherwise every later cluster would wait for the operator again.
-	areAbandoned := p.isGivenUp && p.storedAt == 0 && p.last.refusal != nil
-	if s.Pages != nil && !areAbandoned {
+	if s.Pages != nil {
 		state.Pages = record.JobPages{Digests: jobs.Digests(s.Pages), Omitted: len(p.last.unstored(s))}
 		state.ArePagesStored = p.storedAt > p.unusedAt
+		state.GivenUpPages = p.givenUp
 	}
 	return state
 }
 
-// giveUp notes that an operator has ended the wait for the earlier cluster's pages.
-func (p *jobPages) giveUp() {
+// giveUp notes that an operator has ended the wait for some of the earlier cluster's pages.
+func (p *jobPages) giveUp(indexes []int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.isGivenUp = true
+	p.givenUp = indexes
 }
 
 // unstored returns the jobs that the witness has no room for.

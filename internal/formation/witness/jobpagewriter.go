@@ -41,6 +41,7 @@ type jobPageWriter struct {
 	written     [jobs.PageCount][]byte // what this term has stored in each page, or nil
 	rewrites    int                    // how many pages have had their turn to be written again
 	rewrittenAt time.Time
+	lostWriteAt time.Time // the latest loss after which all pages were due again
 	wasEnding   bool
 	hasWarned   bool // some jobs are not stored, and the log says so
 }
@@ -94,16 +95,18 @@ func (w *jobPageWriter) runRound(ctx context.Context) (round jobRound, err error
 }
 
 // scheduleRewrites has the pages take turns to be written again. A clean shutdown writes them all.
+// So does the loss of the record, because the pages are probably gone too.
 func (w *jobPageWriter) scheduleRewrites(isEnding bool) {
+	lostWriteAt := w.state.LostWriteAt()
 	switch {
-	case isEnding && !w.wasEnding:
+	case isEnding && !w.wasEnding, lostWriteAt.After(w.lostWriteAt):
 		clear(w.written[:])
 	case time.Since(w.rewrittenAt) >= rewriteJobPageEvery:
 		w.written[w.rewrites%jobs.PageCount] = nil
 		w.rewrites++
 		w.rewrittenAt = time.Now()
 	}
-	w.wasEnding = isEnding
+	w.wasEnding, w.lostWriteAt = isEnding, lostWriteAt
 }
 
 // write stores the page with the given index. It may run concurrently for different pages.

@@ -1,5 +1,7 @@
 package record
 
+import "slices"
+
 // If a record can't hold all jobs, it refers to further pages that do. Package jobs defines their
 // content.
 
@@ -9,22 +11,39 @@ func JobPage(index int) int { return MaxPages + 1 + index }
 
 // JobPages describes the pages of jobs. It is zero if they aren't in use.
 type JobPages struct {
-	Digests []string `json:"digests"`          // of the pages that match the record's jobs
+	// Digests identifies the pages that match the record's jobs. It has "" for a page that the record
+	// doesn't refer to.
+	Digests []string `json:"digests"`
 	Omitted int      `json:"omitted,omitzero"` // the number of jobs that the pages lack too
 }
 
-// AreUsed reports whether the next cluster must read the pages.
-func (p JobPages) AreUsed() bool { return len(p.Digests) > 0 }
+// AreUsed reports whether the next cluster must read some of the pages.
+func (p JobPages) AreUsed() bool {
+	return slices.ContainsFunc(p.Digests, func(digest string) bool { return digest != "" })
+}
+
+// Includes reports whether the next cluster must read the page with the given index.
+func (p JobPages) Includes(index int) bool { return index < len(p.Digests) && p.Digests[index] != "" }
 
 // PagesAfter returns the JobPages of the record that replaces was.
 //
-// Invariant: a record only begins to refer to the pages once they are written. Until then they may
-// be from long ago, and have pauses that were lifted since.
+// Invariant: a record only begins to refer to a page once it is written. Until then it may be from
+// long ago, and have pauses that were lifted since. That includes a page that an operator has given
+// up. If the store keeps refusing it, every later cluster would otherwise need the operator again.
 func (j Jobs) PagesAfter(was Record) JobPages {
-	if j.ArePagesStored || was.JobPages.AreUsed() {
+	if j.ArePagesStored {
 		return j.Pages
 	}
-	return JobPages{}
+	pages := JobPages{Digests: slices.Clone(j.Pages.Digests), Omitted: j.Pages.Omitted}
+	for i := range pages.Digests {
+		if !was.JobPages.Includes(i) || slices.Contains(j.GivenUpPages, i) {
+			pages.Digests[i] = ""
+		}
+	}
+	if !pages.AreUsed() {
+		return JobPages{}
+	}
+	return pages
 }
 
 // UnstoredJobs returns the number of jobs whose state the next cluster won't find.
