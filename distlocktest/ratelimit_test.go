@@ -25,8 +25,8 @@ func (w keyWarnings) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// docs/detached.md shows this rate limit. Its locks are dropped, expire and outlive their process on
-// purpose, so none of that is worth a warning.
+// docs/detached.md shows this rate limit. Its locks are dropped, expire and outlive their process
+// on purpose, so none of that is worth a warning.
 func TestRateLimitHoldsAcrossAShutdownWithoutAWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const key, limit, window = "vendor-api", 3, time.Minute

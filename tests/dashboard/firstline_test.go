@@ -4,18 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
-	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/testkit/fixture"
-	"github.com/godistlock/distlock/internal/testkit/testhook"
 	"github.com/godistlock/distlock/internal/testkit/verdict"
 )
 
@@ -55,11 +55,13 @@ func TestTheSurvivorOfTwoDeathsNamesBoth(t *testing.T) {
 					c.Kill(first)
 					time.Sleep(apart)
 					c.Kill(second)
-					time.Sleep(40 * time.Second)
+					time.Sleep(10 * time.Second)
+					wantAnswer(t, survivor, "", fmt.Sprintf(`Missing .*m%d\b`, first), fmt.Sprintf(`Missing .*m%d\b`, second))
+					time.Sleep(30 * time.Second)
 					dead := fmt.Sprintf("m%d and m%d", min(first, second), max(first, second))
 					for range 4 {
 						wantAnswer(t, survivor, "", `^▲ Locks are granted, but a single failure would lose them all\.\n`,
-							`1 of 3 voters\. `+dead+` are missing\.`, "Start "+dead+" again")
+							`1 of 3 voters\. `+dead+` are missing\.`, "Start "+dead+" again", "!Expect")
 						if shown := verdict.Of(survivor); shown.Causes[0] != "voters" {
 							t.Errorf("the dashboard shows %v, want the finding voters first", shown)
 						}
@@ -143,25 +145,37 @@ func TestAWitnessOutageComesBeforeItsEffects(t *testing.T) {
 	})
 }
 
+// Voters that return with their old directories can resume the old cluster beside the new one.
+func TestAfterAReformOnDiskOldDirectoriesAreNotCalledBack(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		c := distlocktest.New(t, 3, func(i int, cfg *distlock.Config) { cfg.DataDir = filepath.Join(dir, fmt.Sprint(i)) })
+		time.Sleep(time.Minute)
+		c.Kill(1)
+		c.Kill(2)
+		time.Sleep(time.Minute)
+		if err := c.Member(0).Reform(t.Context(), "m1", "m2"); err != nil {
+			t.Fatal(err)
+		}
+		for range 6 {
+			time.Sleep(5 * time.Second)
+			wantAnswer(t, c.Member(0), "", "Keep m1 and m2 stopped until locks are granted", "empty DataDir", "!again, or")
+		}
+	})
+}
+
 // On loopback without Peers, a process that has always been alone has probably lost its settings.
 func TestASurvivorOnLoopbackIsNotToldToChangeItsSettings(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		network, witness := simnet.New(1), distlocktest.NewWitness()
 		var all []*distlock.Cluster
+		var logs []*fixture.Log
 		for i := range 3 {
-			env, ip := testhook.Machine(), fmt.Sprint("127.0.0.", i+1)
-			env.Network, env.Clock = network.Host(ip), simhost.NewClock()
-			m, err := testhook.Start(distlock.Config{
-				Name: fmt.Sprint("m", i), Group: "shop", Bind: ip + ":7950", Insecure: true, Witness: witness, OpenDashboard: true,
-				Logger: new(fixture.Log).Logger(),
-			}, env)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer m.Close()
-			all = append(all, m)
+			m, log := startAt(t, network, fmt.Sprint("127.0.0.", i+1), distlock.Config{Name: fmt.Sprint("m", i), Witness: witness})
+			all, logs = append(all, m), append(logs, log)
 		}
 		time.Sleep(time.Minute)
+		before := logs[2].String()
 		network.CloseHost("127.0.0.1")
 		all[0].Close()
 		time.Sleep(5 * time.Second)
@@ -176,6 +190,9 @@ func TestASurvivorOnLoopbackIsNotToldToChangeItsSettings(t *testing.T) {
 				sawWait = true
 				wantAnswer(t, all[2], "", `^▲ New cluster: no locks are granted until`)
 			}
+		}
+		if after := strings.TrimPrefix(logs[2].String(), before); strings.Contains(after, "running alone") {
+			t.Errorf("the survivor's log blames its settings:\n%s", after)
 		}
 		if !sawWait {
 			t.Error("the page never showed the new cluster's wait")

@@ -10,11 +10,8 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
-	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
-	"github.com/godistlock/distlock/internal/testkit/fixture"
-	"github.com/godistlock/distlock/internal/testkit/testhook"
 )
 
 // These tests check that the dashboard forgets a failure once it has been repaired.
@@ -65,16 +62,10 @@ func TestAProcessStillRunsAloneOnceItsPredecessorHasLeft(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		network, witness := simnet.New(1), distlocktest.NewWitness()
 		start := func(name, ip string) *distlock.Cluster {
-			env := testhook.Machine()
-			env.Network, env.Clock = network.Host(ip), simhost.NewClock()
-			m, err := testhook.Join(t.Context(), distlock.Config{
-				Name: name, Group: "distlock", Bind: ip + ":7950", Insecure: true, Witness: witness, OpenDashboard: true,
-				Logger: new(fixture.Log).Logger(),
-			}, env)
-			if err != nil {
+			m, _ := startAt(t, network, ip, distlock.Config{Name: name, Witness: witness})
+			if err := m.WaitReady(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			t.Cleanup(func() { m.Close() })
 			time.Sleep(30 * time.Second)
 			return m
 		}

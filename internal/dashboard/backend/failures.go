@@ -26,10 +26,10 @@ func (r *recorder) lastHeardFrom(m gossip.Member, now time.Time) time.Time {
 	at := cmp.Or(m.Since, now)
 	isServer := m.Voter || m.Standby
 	switch term, lost := r.host.Term(), r.leaderLost(); {
+	case r.wasLeader(m, now):
+		return r.deposed[m.Server]
 	case isServer && !lost.IsZero():
 		return r.absences.since(m, lost)
-	case r.wasLeader(m, now):
-		return r.deposedAt
 	case isServer && term != nil:
 		if silent := term.UnresponsiveFor(m.Server, now); silent > leader.HeardWithin && now.Add(-silent).Before(at) {
 			return now.Add(-silent)
@@ -40,7 +40,20 @@ func (r *recorder) lastHeardFrom(m gossip.Member, now time.Time) time.Time {
 
 // wasLeader reports whether m led until just before gossip reported it as gone.
 func (r *recorder) wasLeader(m gossip.Member, now time.Time) bool {
-	return m.Server == r.deposed && now.Sub(r.deposedAt) < detectionTime
+	at, ok := r.deposed[m.Server]
+	return ok && now.Sub(at) < detectionTime
+}
+
+// noteDeposed records when a leader was lost. Its successor may be lost too before gossip reports
+// either of them.
+func (r *recorder) noteDeposed(leader wire.UUID, at time.Time) {
+	recent := map[wire.UUID]time.Time{leader: at}
+	for earlier, lost := range r.deposed {
+		if earlier != leader && at.Sub(lost) < detectionTime {
+			recent[earlier] = lost
+		}
+	}
+	r.deposed = recent
 }
 
 // setSuspects records when each member stopped answering gossip's probes. That is the only sign of
@@ -81,6 +94,13 @@ func (r *history) setFailed(name string, at time.Time) {
 	default:
 		r.failed[name] = at
 	}
+}
+
+// forgetFailures drops the times of all failures, because this process has stopped following them.
+func (r *history) forgetFailures() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failed, r.suspects = nil, nil
 }
 
 // keepFailed forgets the failure times of the members that aren't listed any more.

@@ -19,7 +19,9 @@ func (b *Backend) addFormerVoters(v *diagnose.Facts) {
 		isListed := slices.ContainsFunc(v.Former, func(o advice.Missing) bool { return o.Name == m.Name })
 		runs := slices.ContainsFunc(v.Members, func(o diagnose.Member) bool { return o.Name == m.Name && o.State == diagnose.Alive })
 		if !isListed && !runs {
-			v.Former = append(v.Former, advice.Missing{Name: m.Name, Addr: m.Addr, Left: self.HasLeft(m)})
+			v.Former = append(v.Former, advice.Missing{
+				Name: m.Name, Addr: m.Addr, Left: self.HasLeft(m), IsOutdated: m.Cluster != b.formation.Identity.ClusterID(),
+			})
 		}
 	}
 }

@@ -116,7 +116,7 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	v.Jobs = notNull(v.Jobs)
 	v.Events = notNull(mergeNotes(v.Events, b.ownNotes.list()))
 	b.countSelfAsRunning(&v)
-	if !v.Proven || v.Voters.All < v.WantedVoters {
+	if !v.Proven || v.Voters.All < v.WantedVoters && !v.MeantFew {
 		b.addFormerVoters(&v)
 		listFormerVoters(&v)
 	}

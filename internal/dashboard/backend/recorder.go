@@ -36,9 +36,8 @@ type recorder struct {
 	term   uint64
 	leader wire.UUID // the last leader that we saw, elected in r.term
 	// lost is when we last heard from the previous leader. It is zero while a leader is known.
-	lost      time.Time
-	deposed   wire.UUID // the last leader that was lost
-	deposedAt time.Time
+	lost    time.Time
+	deposed map[wire.UUID]time.Time // when each recent leader was lost
 
 	gossiped []gossip.Member // the gossip list that r.members was built from
 	members  []membership.Member
@@ -78,7 +77,7 @@ func (b *Backend) Run() {
 			tick = time.After(now.Truncate(recordEvery).Add(recordEvery).Sub(now))
 		} else {
 			r = recorder{Backend: b, sampled: r.sampled}
-			b.history.keepFailed(func(string) bool { return false })
+			b.history.forgetFailures()
 		}
 		r.watchEnding(&end, time.Now())
 		select {
@@ -143,13 +142,12 @@ func (r *recorder) recordLeader(rep *replica.Replica, now time.Time) {
 		return
 	}
 	if self := r.formation.serverID(); r.lost.IsZero() && !r.leader.IsZero() {
-		r.deposed, r.deposedAt = r.leader, now
 		// Raft's last contact only tells us when the old leader was lost if we haven't since heard from a
 		// new one.
 		if leader.IsZero() || leader == self {
 			r.lost = cmp.Or(rep.Raft.LastContact(), now)
-			r.deposedAt = r.lost
 		}
+		r.noteDeposed(r.leader, cmp.Or(r.lost, now))
 	}
 	if leader.IsZero() {
 		return
@@ -180,7 +178,7 @@ func (r *recorder) recordMembers(now time.Time) {
 	// opened" event covers them all.
 	if id := r.formation.Identity.IDs(); !id.Open || id.Cluster != r.membersOf {
 		r.gossiped, r.members, r.membersOf = nil, nil, id.Cluster
-		r.history.keepFailed(func(string) bool { return false })
+		r.history.forgetFailures()
 		if !id.Open {
 			return
 		}
@@ -213,7 +211,7 @@ func (r *recorder) recordMembers(now time.Time) {
 		if c.isFailure {
 			at = r.failedAt(m.Member, now)
 		} else if r.wasLeader(m.Member, now) {
-			at = r.deposedAt
+			at = r.deposed[m.Server]
 		}
 		switch {
 		case !changed:

@@ -7,6 +7,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/formation/self"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
@@ -68,10 +69,11 @@ func (r *recorder) isOnLoopback() bool {
 	return r.cfg.Loopback && r.peers.Gossip.Advertised().Addr().IsLoopback()
 }
 
-// hasNoPeers reports whether this process has no way to find others, and has never shared its
-// cluster with other voters. If it has, its settings are right, and those voters are missing.
+// hasNoPeers reports whether this process is alone and has no way to find others. It is false if
+// other voters have failed, because that explains it better than a wrong setting.
 func (r *recorder) hasNoPeers() bool {
-	return r.cfg.NoSeeds && r.peers.Gossip.Size() <= 1 && len(r.formation.Voters.Former()) == 0
+	hasFailed := func(m gossip.Member) bool { return !self.HasLeft(m) }
+	return r.cfg.NoSeeds && r.peers.Gossip.Size() <= 1 && !slices.ContainsFunc(r.formation.Voters.Former(), hasFailed)
 }
 
 // countMayVote returns the number of live processes that may vote, including this one.

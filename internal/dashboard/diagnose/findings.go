@@ -32,9 +32,6 @@ const (
 	// formingFor is how long a new cluster may take to form. It covers the wait for unresponsive
 	// addresses, and an election.
 	formingFor = 10 * time.Second
-	// fewVotersAfter is how long a shortage of voters is treated as temporary. It is longer than it
-	// takes to replace a voter.
-	fewVotersAfter = time.Minute
 )
 
 const noLocks = "No locks can be granted."
@@ -79,15 +76,17 @@ func (v *Facts) noMajority() {
 	if len(missing) > 0 {
 		f.Text += " Missing voters: " + strings.Join(missing, ", ") + "."
 	}
+	if earlier := v.failedEarlier(); len(missing) > 0 && len(earlier) > 0 {
+		f.Text += " Missing from before, and no longer voting: " + advice.Names(earlier) + "."
+	}
 	if n := len(restarted); n > 0 {
 		f.Text += fmt.Sprintf(" %s %s again, but without the old data.", advice.Names(restarted), plural(n, "is running", "are running"))
 	}
 	if !v.LocksEnd.IsZero() { // other processes may have reached a leader for longer
-		verb := "expired"
-		if v.LocksEnd.After(v.At) {
+		verb, end := "expired", v.LocksEnd.Add(time.Second-1).Truncate(time.Second)
+		if end.After(v.At) {
 			verb = "expire"
 		}
-		end := v.LocksEnd.Add(time.Second - 1).Truncate(time.Second)
 		f.Text += fmt.Sprintf(" Locks held by %s %s by %s, unless they are detached.", v.From, verb, v.clock(end))
 	}
 	f.Text += v.whyFewVoters()
@@ -262,51 +261,6 @@ func (v *Facts) noSession() {
 	}
 }
 
-func (v *Facts) noSpareVoter() {
-	n := v.Voters
-	if !v.Proven || n.Answering > n.Needed || n.Answering == n.All {
-		return
-	}
-	f := Finding{ID: "one-left", Text: fmt.Sprintf("%d of %d voters are responding. If one more fails, %s", n.Answering, n.All, outage(v.takesOver()))}
-	var help []string
-	if len(v.Missing) == 0 {
-		help = append(help, "The leader is new and has not heard from all voters yet.")
-	}
-	for i, m := range v.Missing {
-		if m.Since.After(f.Since) {
-			f.Since = m.Since
-		}
-		verb, remedy := "failed", "Start "+m.Name+" again, or another process that can vote."
-		switch {
-		case m.Left:
-			verb = "left"
-		case m.MayRun:
-			verb, remedy = "stopped answering the leader "+v.Leader.Name, "If it is running, check the network between them."
-		default:
-			remedy += " Or check its network."
-		}
-		failed := fmt.Sprintf("%s %s at %s. ", m, verb, v.clock(m.Since))
-		switch left := m.ReplacedAt.Sub(v.At); {
-		case m.Restarted:
-			help = append(help, m.Name+" is running again, but without the old data. The leader will replace the old voter.")
-		case slices.Contains(v.Exhausted, m.Name):
-			help = append(help, m.Name+" is running, but has no file descriptor left to accept the leader's connection.")
-		case m.DiskHangs:
-			help = append(help, "Fix the disk on "+m.Name+".")
-		case strings.HasPrefix(v.Rejected, m.Addr+" ") && v.At.Sub(v.RejectedAt) <= RejectsFor:
-			help = append(help, "The process at the address of "+m.Name+" is running, but is being rejected. Correct its settings.")
-		case i >= len(v.Standbys):
-			help = append(help, failed+remedy)
-		case left > 0:
-			help = append(help, failed+v.Standbys[i]+" replaces it in "+Age(max(left, time.Second))+".")
-		default:
-			help = append(help, failed+v.Standbys[i]+" replaces it once no process can reach it.")
-		}
-	}
-	f.Help = strings.Join(help, " ")
-	v.warn("one more voter failure would lose quorum", f)
-}
-
 func (v *Facts) replaced() {
 	if v.Replaced.IsZero() || v.At.Sub(v.Replaced) >= lostFor {
 		v.lostWithCluster()
@@ -425,72 +379,6 @@ func (v *Facts) full() {
 			})
 		}
 	}
-}
-
-func (v *Facts) fewVoters() {
-	if v.MeantFew {
-		return
-	}
-	n := v.Voters.All
-	lasts := v.At.Sub(v.VotersSince) >= fewVotersAfter
-	f := Finding{ID: "voters", Since: v.VotersSince, Text: fmt.Sprintf("The cluster has %d of %d voters.", n, v.WantedVoters)}
-	missing := v.lostVoters()
-	if len(missing) > 0 {
-		f.Text += " " + advice.Names(missing) + plural(len(missing), " is", " are") + " missing."
-	}
-	switch {
-	case n >= v.WantedVoters:
-		f.Help = `Run at least three processes with Voters 3: see "Changing the number of voters" in docs/upgrading.md.`
-	case v.Candidate != "":
-		f.Help = v.Candidate + " can become a voter."
-	case len(missing) > 0:
-		f.Help = "Start " + advice.Names(missing) + " again, or another process that can vote."
-	default:
-		f.Help = "Start another process that can vote."
-	}
-	growsSoon := !lasts && v.Candidate != "" && n < v.WantedVoters
-	// Having fewer than three voters is normal on a developer's machine, but losing a voter is an
-	// incident anywhere.
-	isDeployed := v.Setup != nil && !v.Setup.Loopback
-	hasLostVoter := len(missing) > 0
-	expectsOthers := hasLostVoter || isDeployed && !v.Setup.RunsAlone()
-	switch {
-	case v.MeantAlone && !expectsOthers:
-	case (isDeployed || hasLostVoter) && n < 3 && !growsSoon:
-		f.Text += " If one fails, " + outage(v.takesOver())
-		if v.Witness.InUse {
-			f.Help += " If the service has only one or two replicas on purpose, set Expect to 1 in the code that sets Witness."
-		}
-		if v.takesOver() {
-			v.warn("a single failure would lose them all", f)
-		} else {
-			v.warn("the cluster cannot tolerate a failure", f)
-		}
-	case n < v.WantedVoters && lasts:
-		v.inform(f)
-	}
-}
-
-// lostVoters returns the sorted names of the former voters that the cluster lacks. Those are all
-// that have failed. One that has left only counts if no other explains a vacancy, because most have
-// handed their vote to a successor.
-func (v *Facts) lostVoters() (names []string) {
-	vacancies := v.WantedVoters - v.Voters.All
-	if vacancies <= 0 {
-		return nil
-	}
-	for _, m := range v.Former {
-		if !m.Left {
-			names = append(names, m.Name)
-		}
-	}
-	for _, m := range v.Former {
-		if m.Left && len(names) < vacancies {
-			names = append(names, m.Name)
-		}
-	}
-	slices.Sort(names)
-	return names
 }
 
 func (v *Facts) old() {

@@ -51,9 +51,10 @@ func Diagnose(v Facts) Overview {
 }
 
 // checkTheRest runs the checks that don't decide whether locks are granted. Their order ranks the
-// findings of one color: a current problem precedes a past one, and a cause precedes its effects.
+// findings of one color: the cluster's current problems, then its past outages, and then what those
+// may have done to calls, jobs and locks.
 func (v *Facts) checkTheRest() {
-	callsShowOutage := v.followsOutage(minuteLag)
+	callsShowOutage := v.Grace || v.followsOutage(minuteLag)
 	v.check(v.memoryFull, v.witness, v.descriptors, v.refusedLock, v.noRoom)
 	if !callsShowOutage {
 		v.callers()

@@ -37,6 +37,8 @@ type Missing struct {
 	Dead       bool      `json:"Dead"`    // we have proof that the server is dead
 	// MayRun means that the leader can't reach the voter, but gossip has not confirmed a failure.
 	MayRun bool `json:"MayRun,omitempty"`
+	// IsOutdated means that the process voted in a cluster that has since been replaced.
+	IsOutdated bool `json:"IsOutdated,omitempty"`
 	// Mapped means that the voter seems to have restarted, but a NAT or proxy keeps us from proving
 	// that its old process is dead.
 	Mapped bool `json:"Mapped"`

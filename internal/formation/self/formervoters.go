@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/wire"
@@ -13,10 +14,15 @@ import (
 // tell, because a leader drops a dead voter and a takeover replaces all server IDs. So voters are
 // remembered by name, across clusters, until a cluster has all of its voters again.
 
+// namedFor is how long a former voter is remembered although a later one explains the vacancy. It
+// lets an operator see all voters that have failed together, even if one has been replaced.
+const namedFor = 10 * time.Minute
+
 // A formerVoter is a process that has voted since the cluster last had all of its voters.
 type formerVoter struct {
-	gossip.Member      // the latest record of a process with this name
-	votes         bool // it is still a voter
+	gossip.Member           // the latest record of a process with this name
+	votes         bool      // it is still a voter
+	votedAt       time.Time // when it was last seen to be one
 }
 
 // HasLeft reports whether m has shut down gracefully, or is about to.
@@ -27,32 +33,38 @@ func (v *Voters) rememberNames(voters map[wire.UUID]gossip.Member, members []gos
 	byName := make(map[string]formerVoter)
 	if old := v.names.Load(); old != nil {
 		for _, f := range *old {
-			byName[f.Name] = formerVoter{Member: f.Member}
+			f.votes = false
+			byName[f.Name] = f
 		}
 	}
-	running := 0
+	running, now := 0, time.Now()
 	for _, m := range voters {
 		if gossip.IsLive(m) {
 			running++
 		}
 		// A dead process keeps announcing its vote, so only Raft can tell that it still has one.
 		if gossip.IsLive(m) || v.raft.Runs() {
-			byName[m.Name] = formerVoter{Member: m, votes: true}
+			byName[m.Name] = formerVoter{Member: m, votes: true, votedAt: now}
 		}
 	}
 	for _, m := range v.neverSeen(voters) {
-		byName[m.Name] = formerVoter{Member: m, votes: true}
+		byName[m.Name] = formerVoter{Member: m, votes: true, votedAt: now}
 	}
 	if running >= v.Config.Voters {
 		maps.DeleteFunc(byName, func(_ string, f formerVoter) bool { return !f.votes })
 	}
 	for _, m := range members {
 		if f, ok := byName[m.Name]; ok && (gossip.IsLive(m) || m.Instance == f.Instance) {
-			byName[m.Name] = formerVoter{Member: m, votes: f.votes}
+			f.Member = m
+			byName[m.Name] = f
 		}
 	}
 	names := slices.SortedFunc(maps.Values(byName), byRelevance)
 	names = names[:min(len(names), 2*v.Config.Voters)]
+	if seats := v.Config.Voters; len(names) > seats {
+		recent := slices.DeleteFunc(names[seats:], func(f formerVoter) bool { return now.Sub(f.votedAt) > namedFor })
+		names = names[:seats+len(recent)]
+	}
 	v.names.Store(&names)
 }
 
@@ -71,7 +83,7 @@ func (v *Voters) neverSeen(seen map[wire.UUID]gossip.Member) (others []gossip.Me
 }
 
 // byRelevance puts voters first, then processes that have failed, and then those that have left.
-// Within each group, the most recent change comes first.
+// Within each group, the last to have voted comes first.
 func byRelevance(a, b formerVoter) int {
 	group := func(f formerVoter) int {
 		switch {
@@ -82,7 +94,7 @@ func byRelevance(a, b formerVoter) int {
 		}
 		return 1
 	}
-	return cmp.Or(cmp.Compare(group(a), group(b)), b.Since.Compare(a.Since), cmp.Compare(a.Name, b.Name))
+	return cmp.Or(cmp.Compare(group(a), group(b)), b.votedAt.Compare(a.votedAt), cmp.Compare(a.Name, b.Name))
 }
 
 // Former returns the processes that have lost their vote since the cluster last had all of its
@@ -92,10 +104,11 @@ func (v *Voters) Former() (former []gossip.Member) {
 	if names == nil {
 		return nil
 	}
-	members := v.Peers.Gossip.Members()
+	members, cluster := v.Peers.Gossip.Members(), v.identity.ClusterID()
 	for _, f := range *names {
 		runs := slices.ContainsFunc(members, func(m gossip.Member) bool { return m.Name == f.Name && gossip.IsLive(m) })
-		if !f.votes && !runs {
+		votes := f.votes && f.Cluster == cluster // a takeover may be newer than the names
+		if !votes && !runs {
 			former = append(former, f.Member)
 		}
 	}
