@@ -13,7 +13,6 @@ import (
 	"github.com/godistlock/distlock/internal/dashboard"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/formation/advice"
-	"github.com/godistlock/distlock/internal/formation/advice"
 )
 
 // mountInvented serves the scenes that no cluster can reach within a minute: 3,000 processes, or 15
