@@ -6,7 +6,7 @@ toolchain go1.27.5
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/godistlock/distlock v0.0.0-20270110094152-d8a8487a7a54
+	github.com/godistlock/distlock v0.0.0-20270110122529-5f4c0084e005
 	github.com/robfig/cron/v3 v3.0.1
 )
 

@@ -5,7 +5,7 @@ go 1.27.0
 toolchain go1.27.5
 
 require (
-	github.com/godistlock/distlock v0.0.0-20270110094152-d8a8487a7a54
+	github.com/godistlock/distlock v0.0.0-20270110122529-5f4c0084e005
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20261221170044-6871568f69e5
 	google.golang.org/grpc v1.86.0
 	google.golang.org/protobuf v1.36.12

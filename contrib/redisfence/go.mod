@@ -4,7 +4,7 @@ go 1.27.0
 
 toolchain go1.27.5
 
-require github.com/godistlock/distlock v0.0.0-20270110094152-d8a8487a7a54
+require github.com/godistlock/distlock v0.0.0-20270110122529-5f4c0084e005
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
