@@ -86,6 +86,10 @@ func (b *Backend) termFacts(term *leader.Term, committed uint64, members []membe
 	b.addRejected(&v)
 	followers = b.addServers(&v, term, committed, members)
 	addMembers(&v, members)
+	doubtFailures(&v, func(name string) bool {
+		_, hasSession := state.SessionNamed(name)
+		return hasSession
+	})
 	v.MeantFew = b.isMeantFew()
 	if v.Voters.All < v.WantedVoters {
 		v.Candidate = b.membership.NextVoter(term)
@@ -159,6 +163,19 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 	}
 	v.Voters = votersOf(all, answering)
 	return followers
+}
+
+// doubtFailures turns the failures of the processes that may be running into suspicions. Even gossip
+// can take a process behind a broken link for dead.
+func doubtFailures(v *diagnose.Facts, mayRun func(name string) bool) {
+	for i, m := range v.Missing {
+		v.Missing[i].MayRun = m.MayRun || mayRun(m.Name)
+	}
+	for i, m := range v.Members {
+		if m.State == diagnose.Failed && mayRun(m.Name) {
+			v.Members[i].State = string(gossip.Suspect)
+		}
+	}
 }
 
 func votersOf(all, answering int) diagnose.Voters {
@@ -278,7 +295,7 @@ func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 	// List the voters that didn't respond to our probe as failed, without waiting the seconds that
 	// gossip takes to notice.
 	for _, m := range probed.Missing {
-		if !m.Restarted && !m.Candidate && !m.Rejects {
+		if !m.Restarted && !m.Candidate && !m.Rejects && !m.MayRun {
 			v.Members = append(v.Members, diagnose.Member{Name: m.Name, Addr: m.Addr, Role: diagnose.Voter, State: diagnose.Failed, Since: m.Since})
 		}
 	}

@@ -39,10 +39,11 @@ func (b *Backend) probeOutage(ctx context.Context) advice.Outage {
 	var reachesOthers bool
 	var probes base.WaitGroup
 	b.cfg.Spawner.GoIn(&probes, func() { // exits when ctx is done
-		answering = b.probe(ctx, others)
+		answering, _ = b.probe(ctx, others)
 	})
 	b.cfg.Spawner.GoIn(&probes, func() { // exits when ctx is done
-		reachesOthers = len(b.probe(ctx, b.someOthers())) > 0
+		some, _ := b.probe(ctx, b.someOthers())
+		reachesOthers = len(some) > 0
 	})
 	o := b.probeVoters(ctx)
 	probes.Wait()
@@ -90,11 +91,14 @@ func (b *Backend) someOthers() (some []gossip.Member) {
 // notice that a process is dead.
 func (b *Backend) probeVoters(ctx context.Context) advice.Outage {
 	others, all := b.formation.Quorum.NewestVoters()
-	answering := b.probe(ctx, others)
+	answering, declining := b.probe(ctx, others)
 	if b.formation.LocalRaft.DiskHangs() && b.isVoter() {
 		others = append(others, gossip.Member{Meta: b.meta(), State: gossip.Alive})
 	}
 	o := b.outageOf(others, all, func(m gossip.Member) bool { return answering[targetOf(m)] })
+	for i, m := range o.Missing {
+		o.Missing[i].MayRun = declining[m.Name]
+	}
 	b.gatherProcess().Advise(&o)
 	return o
 }
@@ -141,8 +145,7 @@ func (b *Backend) describeCandidate(m gossip.Member) advice.Missing {
 // describeVoter describes a missing voter, including whether it has restarted or its disk is hung.
 func (b *Backend) describeVoter(m gossip.Member) advice.Missing {
 	d, inMemory := b.describeMissing(m)
-	// The restarted process may already belong to the cluster that has replaced ours.
-	for _, later := range slices.Concat(b.peers.Gossip.Members(), b.peers.Gossip.ForeignMembersSinceOpening()) {
+	for _, later := range b.peers.Gossip.Members() {
 		if isRestartOf(later, m) {
 			d.Restarted = true
 			d.Dead = d.Dead || inMemory && later.Addr == m.Addr && !d.Mapped
@@ -201,15 +204,20 @@ func targetOf(m gossip.Member) target { return target{m.Addr, m.Server} }
 
 // probe returns the members that respond within probeTimeout. If we are out of file descriptors, a
 // failed dial reveals nothing about its target, so we fall back on gossip.
-func (b *Backend) probe(ctx context.Context, members []gossip.Member) map[target]bool {
+//
+// It also returns the names of the processes that run, but are no longer the servers that we know.
+// During a takeover, gossip tells of that too late.
+func (b *Backend) probe(ctx context.Context, members []gossip.Member) (answering map[target]bool, declining map[string]bool) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	answers := b.formation.dial(ctx, probeTimeout, members)
-	answering := make(map[target]bool)
+	answering, declining = make(map[target]bool), make(map[string]bool)
 	for i, m := range members {
 		if outcome := answers[i].Outcome; outcome == rules.Accepted || outcome == rules.NoFiles && gossip.IsLive(m) {
 			answering[targetOf(m)] = true
+		} else if outcome == rules.Declined && answers[i].Welcome.Name == m.Name {
+			declining[m.Name] = true
 		}
 	}
-	return answering
+	return answering, declining
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/formation/advice"
-	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
@@ -132,14 +131,9 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 // countSelfAsRunning corrects the leader's facts if it has been unable to reach this process.
 func (b *Backend) countSelfAsRunning(v *diagnose.Facts) {
 	v.Former = slices.DeleteFunc(v.Former, func(m advice.Missing) bool { return m.Name == b.cfg.Name })
-	for i, m := range v.Missing {
-		v.Missing[i].MayRun = m.MayRun || m.Name == b.cfg.Name
-	}
-	v.Members = slices.Clone(v.Members) // b.lastFromLeader shares them
-	for i, m := range v.Members {
-		if m.Name == b.cfg.Name && m.State == diagnose.Failed {
-			v.Members[i].State = string(gossip.Suspect)
-		}
+	if v.Proven {
+		v.Members = slices.Clone(v.Members) // b.lastFromLeader shares them
+		doubtFailures(v, func(name string) bool { return name == b.cfg.Name })
 	}
 }
 

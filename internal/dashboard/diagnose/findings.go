@@ -60,10 +60,10 @@ func (v *Facts) noMajority() {
 	headline := f.Text
 	var missing, restarted, gone []string
 	for _, m := range v.Missing {
-		// Decide whether recovery is waiting for this process. A process that rejects our connections is
+		// Decide whether recovery is waiting for this process. One that answers or rejects us is
 		// running, so we aren't waiting for it. A candidate, which may never have become a voter, only
 		// holds up an in-memory cluster.
-		isAwaited := !m.Rejects && (!m.Candidate || !v.Durable)
+		isAwaited := !m.MayRun && !m.Rejects && (!m.Candidate || !v.Durable)
 		if m.Restarted {
 			restarted = append(restarted, m.Name)
 		} else if len(missing) < maxNamed && isAwaited {

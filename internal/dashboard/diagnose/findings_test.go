@@ -155,7 +155,7 @@ func TestFindings(t *testing.T) {
 			v.Voters, v.Former = Voters{All: 1, Answering: 1, Needed: 1}, []advice.Missing{{Name: "a", IsOutdated: true}, {Name: "b", IsOutdated: true}}
 		},
 			fragile + "1 of 3 voters. a and b are missing. If one fails, no locks can be granted. | Keep a and b stopped until locks are granted. " +
-				"Then start them with an empty DataDir, because an old one can resume the previous cluster. Or start another process that can vote."},
+				"Then start them with an empty DataDir, because an old one can bring the old cluster back. Or start another process that can vote."},
 		"only the last voter to leave has left a vacancy": {func(v *Facts) {
 			v.Voters, v.Former = Voters{All: 2, Answering: 2, Needed: 2}, []advice.Missing{{Name: "b", Left: true}, {Name: "a", Left: true}}
 		},

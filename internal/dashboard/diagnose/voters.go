@@ -109,7 +109,7 @@ func (v *Facts) bringBack(names []string) string {
 	list := advice.Names(names)
 	if v.Durable && slices.ContainsFunc(v.Former, func(m advice.Missing) bool { return m.IsOutdated }) {
 		return "Keep " + list + " stopped until locks are granted. Then start " + plural(len(names), "it", "them") +
-			" with an empty DataDir, because an old one can resume the previous cluster. Or start another process that can vote."
+			" with an empty DataDir, because an old one can bring the old cluster back. Or start another process that can vote."
 	}
 	return "Start " + list + " again, or another process that can vote."
 }

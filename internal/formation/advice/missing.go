@@ -35,7 +35,7 @@ type Missing struct {
 	Rejects    bool      `json:"Rejects"` // the voter is up, but its secret or Group differs
 	Left       bool      `json:"Left"`    // the voter called Leave
 	Dead       bool      `json:"Dead"`    // we have proof that the server is dead
-	// MayRun means that the leader can't reach the voter, but gossip has not confirmed a failure.
+	// MayRun means that a process with the voter's name shows signs of life, but not as a voter.
 	MayRun bool `json:"MayRun,omitempty"`
 	// IsOutdated means that the process voted in a cluster that has since been replaced.
 	IsOutdated bool `json:"IsOutdated,omitempty"`

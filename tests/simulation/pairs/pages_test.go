@@ -168,12 +168,18 @@ func (ch *pageChecker) connectedSince(p *pairProcess) time.Time {
 // returned gets the time that the manual gives it.
 func (ch *pageChecker) checkRunning(p page) {
 	missing := p.missing()
+	sourceReturned := swarm.Latest(p.viewer.troubledAt(), ch.awayAt[p.viewer.host])
+	for h, at := range ch.awayAt {
+		if h.Name == p.Leader.Name { // the page has the leader's facts
+			sourceReturned = swarm.Latest(sourceReturned, at)
+		}
+	}
 	for _, h := range ch.run.AllHosts() {
 		other := ch.processes[h]
 		if other == nil {
 			continue
 		}
-		returned := swarm.Latest(other.troubledAt(), ch.awayAt[h], p.viewer.troubledAt(), ch.awayAt[p.viewer.host])
+		returned := swarm.Latest(other.troubledAt(), ch.awayAt[h], sourceReturned)
 		if !ch.hasJoined(h) { // it may need the witness to find the others
 			returned = swarm.Latest(returned, ch.witnessAway)
 		}

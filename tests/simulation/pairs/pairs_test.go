@@ -54,6 +54,7 @@ var sampleOfPairs = []string{
 	"kubernetes/3/2s/rollout/crash",
 	"database/3/2s/outage-5s/rollback",
 	"database/6/2s/cut-off/scale-down",
+	"database/3/25s/dead-node/crash",
 	"machines/3/2s/scale-up/restart",
 	"machines/3/2s/crash/stop",
 	"machines/3/2s/stop/dead-node",
