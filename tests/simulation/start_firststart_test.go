@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -341,6 +342,10 @@ func TestVirtualFirstStartCrashAtEveryStep(t *testing.T) {
 	})
 }
 
+// givesReason matches the error of a process that waits for a cluster to form, or for the voters of
+// one that has formed.
+var givesReason = regexp.MustCompile("this process|missing voters: .*; start or reconnect")
+
 // A first start in memory has more crashes than it can tolerate. No key has two holders, and each
 // process that still waits reports the reason.
 func TestLongFirstStartManyCrashes(t *testing.T) {
@@ -381,7 +386,7 @@ func TestLongFirstStartManyCrashes(t *testing.T) {
 					<-m.Joining.Done
 					err := m.Joining.Err
 					w.Note("%s: %v", m.Config.Name, err)
-					if errors.Is(err, distlock.ErrNoQuorum) && strings.Contains(err.Error(), "this process") {
+					if errors.Is(err, distlock.ErrNoQuorum) && givesReason.MatchString(err.Error()) {
 						reasons++
 					} else if c := m.Cluster(); err != nil || c == nil || testhook.Inspect(c).Node.Dashboard.Waiting() == "" {
 						w.Errorf("%s waits and does not say why: %v", m.Config.Name, err)
