@@ -57,6 +57,26 @@ func TestNoMoreVotersAreMissingThanTheClusterLacks(t *testing.T) {
 	})
 }
 
+// The second of two replicas is replaced three times.
+func TestAVoterThatHasHandedOverIsNotMissing(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		network, witness := simnet.New(1), distlocktest.NewWitness()
+		start := func(i int) *distlock.Cluster {
+			m, _ := startAt(t, network, fmt.Sprint("10.0.0.", i+1), distlock.Config{Name: fmt.Sprint("pod-", i), Witness: witness})
+			time.Sleep(time.Minute)
+			return m
+		}
+		first := start(0)
+		for i := 1; i <= 3; i++ {
+			if err := start(i).Leave(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		start(4)
+		wantAnswer(t, first, "", `2 of 3 voters\. pod-3 is missing\.`, "set Expect to 1")
+	})
+}
+
 // Both processes were started without their service's settings, and have met through the witness.
 func TestAProcessStillRunsAloneOnceItsPredecessorHasLeft(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {

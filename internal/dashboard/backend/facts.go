@@ -93,11 +93,11 @@ func (b *Backend) termFacts(term *leader.Term, committed uint64, members []membe
 	v.MeantFew = b.isMeantFew()
 	if v.Voters.All < v.WantedVoters {
 		v.Candidate = b.membership.NextVoter(term)
-		b.addFormerVoters(&v)
 		v.MeantAlone = b.cfg.Setup.MeantAlone && b.peers.Gossip.Size() <= 1
 	}
 	b.moveToWall(&v)
 	b.history.dateFailures(&v)
+	b.addFormerVoters(&v)
 	return v, followers
 }
 

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
-	"github.com/godistlock/distlock/internal/formation/advice"
 	"github.com/godistlock/distlock/internal/formation/self"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/membership"
@@ -12,37 +11,45 @@ import (
 
 // This file keeps a voter on the page after it has lost its vote.
 
-// addFormerVoters adds the former voters that this process knows and v doesn't. After a takeover,
-// the leader may be a new process that has never seen them.
+// addFormerVoters adds the former voters that this process knows and v doesn't. The serving process
+// calls it too, because after a takeover the leader may be a new process that has never seen them.
+// v.Events must be complete, because it dates the failures.
 func (b *Backend) addFormerVoters(v *diagnose.Facts) {
+	vacancies := v.WantedVoters - v.Voters.All
+	if v.Proven && (vacancies <= 0 || v.MeantFew) {
+		return
+	}
 	for _, m := range b.formation.Voters.Former() {
-		isListed := slices.ContainsFunc(v.Former, func(o advice.Missing) bool { return o.Name == m.Name })
 		runs := slices.ContainsFunc(v.Members, func(o diagnose.Member) bool { return o.Name == m.Name && o.State == diagnose.Alive })
-		if !isListed && !runs {
-			v.Former = append(v.Former, advice.Missing{
-				Name: m.Name, Addr: m.Addr, Left: self.HasLeft(m), IsOutdated: m.Cluster != b.formation.Identity.ClusterID(),
-			})
+		// A voter that has left has usually handed over its vote, so it only explains a vacancy that no
+		// other does.
+		hasSuccessor := self.HasLeft(m) && len(v.FormerVoters) >= vacancies
+		if runs || hasSuccessor || slices.Contains(v.FormerVoters, m.Name) {
+			continue
+		}
+		v.FormerVoters = append(v.FormerVoters, m.Name)
+		v.FormerOutdated = v.FormerOutdated || m.Cluster != b.formation.Identity.ClusterID()
+		if !self.HasLeft(m) {
+			v.FormerFailed = true
+			listFailedVoter(v, m)
 		}
 	}
 }
 
-// listFormerVoters adds a row for each failed voter that gossip no longer lists in this cluster.
-// v.Events must be complete, because it dates the failures.
-func listFormerVoters(v *diagnose.Facts) {
-	for _, m := range v.Former {
-		if m.Left || slices.ContainsFunc(v.Members, func(o diagnose.Member) bool { return o.Name == m.Name }) {
-			continue
-		}
-		row := diagnose.Member{Name: m.Name, Addr: m.Addr, Role: diagnose.Voter, State: diagnose.Failed}
-		if i := slices.IndexFunc(v.Events, func(e diagnose.Note) bool { return e.IsFailure && e.Member == m.Name }); i >= 0 {
-			row.Since = v.Events[i].At
-		}
-		voters := 0
-		for voters < len(v.Members) && v.Members[voters].Role == diagnose.Voter {
-			voters++
-		}
-		v.Members = slices.Insert(v.Members, voters, row)
+// listFailedVoter adds a row for m after those of the other voters, unless v has one.
+func listFailedVoter(v *diagnose.Facts, m gossip.Member) {
+	if slices.ContainsFunc(v.Members, func(o diagnose.Member) bool { return o.Name == m.Name }) {
+		return
 	}
+	row := diagnose.Member{Name: m.Name, Addr: m.Addr, Role: diagnose.Voter, State: diagnose.Failed}
+	if i := slices.IndexFunc(v.Events, func(e diagnose.Note) bool { return e.IsFailure && e.Member == m.Name }); i >= 0 {
+		row.Since = v.Events[i].At
+	}
+	voters := 0
+	for voters < len(v.Members) && v.Members[voters].Role == diagnose.Voter {
+		voters++
+	}
+	v.Members = slices.Insert(v.Members, voters, row)
 }
 
 // members returns the cluster's members. A failed one has the role that it last announced, because

@@ -114,11 +114,11 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	v.Waiting = notNull(v.Waiting)
 	v.Jobs = notNull(v.Jobs)
 	v.Events = notNull(mergeNotes(v.Events, b.ownNotes.list()))
-	b.countSelfAsRunning(&v)
-	if !v.Proven || v.Voters.All < v.WantedVoters && !v.MeantFew {
-		b.addFormerVoters(&v)
-		listFormerVoters(&v)
+	v.Members = slices.Clone(v.Members) // b.lastFromLeader shares them
+	if v.Proven {
+		b.countSelfAsRunning(&v)
 	}
+	b.addFormerVoters(&v)
 	v.Members = notNull(v.Members)
 	h := &v.History
 	h.Step = int(step / time.Second)
@@ -130,11 +130,9 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 
 // countSelfAsRunning corrects the leader's facts if it has been unable to reach this process.
 func (b *Backend) countSelfAsRunning(v *diagnose.Facts) {
-	v.Former = slices.DeleteFunc(v.Former, func(m advice.Missing) bool { return m.Name == b.cfg.Name })
-	if v.Proven {
-		v.Members = slices.Clone(v.Members) // b.lastFromLeader shares them
-		doubtFailures(v, func(name string) bool { return name == b.cfg.Name })
-	}
+	isSelf := func(name string) bool { return name == b.cfg.Name }
+	v.FormerVoters = slices.DeleteFunc(v.FormerVoters, isSelf)
+	doubtFailures(v, isSelf)
 }
 
 // onWall converts t from the system clock to the Hooks.Wall clock, preserving its age. Locks and

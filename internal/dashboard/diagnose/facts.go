@@ -108,9 +108,12 @@ type Facts struct {
 	WantedVoters int       `json:"WantedVoters"`
 	VotersSince  time.Time `json:"VotersSince"` // when the number of voters last changed
 	Candidate    string    `json:"Candidate"`   // a process that can become a voter, or ""
-	// Former lists the processes that have lost their vote since the cluster last had all of its
-	// voters, and that aren't running. Of those that have left, the most recent comes first.
-	Former []advice.Missing `json:"Former,omitempty"`
+	// FormerVoters names the former voters that the cluster lacks, and that aren't running.
+	FormerVoters []string `json:"FormerVoters,omitempty"`
+	// FormerFailed is set if one of them has failed rather than left, and FormerOutdated if one has
+	// voted in a cluster that has since been replaced.
+	FormerFailed   bool `json:"FormerFailed,omitempty"`
+	FormerOutdated bool `json:"FormerOutdated,omitempty"`
 	// MeantAlone is set if the leader is the only process and was configured with Expect 1.
 	MeantAlone bool `json:"MeantAlone,omitempty"`
 	// MeantFew is set if the service has declared that it may have only one or two replicas.

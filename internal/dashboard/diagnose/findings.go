@@ -76,7 +76,7 @@ func (v *Facts) noMajority() {
 	if len(missing) > 0 {
 		f.Text += " Missing voters: " + strings.Join(missing, ", ") + "."
 	}
-	if earlier := v.failedEarlier(); len(missing) > 0 && len(earlier) > 0 {
+	if earlier := v.formerVoters(); len(missing) > 0 && len(earlier) > 0 {
 		f.Text += " Missing from before, and no longer voting: " + advice.Names(earlier) + "."
 	}
 	if n := len(restarted); n > 0 {

@@ -138,7 +138,7 @@ func TestFindings(t *testing.T) {
 		"a dropped voter comes before the locks that it has lost": {func(v *Facts) {
 			expired(v, 60)
 			v.Voters = Voters{All: 2, Answering: 2, Needed: 2}
-			v.Former = []advice.Missing{{Name: "shop-0", Left: true}, three}
+			v.FormerVoters = []string{"shop-3"}
 			v.Setup = &Setup{}
 		},
 			fragile + "2 of 3 voters. shop-3 is missing. If one fails, no locks can be granted. | " +
@@ -147,19 +147,15 @@ func TestFindings(t *testing.T) {
 				"The process was killed, disconnected, or paused for longer than SessionTTL. " +
 				"Restart it if it is down; otherwise look for overload or a partition."},
 		"each failed voter is named, even if one has been replaced": {func(v *Facts) {
-			v.Voters, v.Former = Voters{All: 2, Answering: 2, Needed: 2}, []advice.Missing{three, two}
+			v.Voters, v.FormerVoters = Voters{All: 2, Answering: 2, Needed: 2}, []string{"shop-3", "shop-2"}
 		},
 			fragile + "2 of 3 voters. shop-2 and shop-3 are missing. If one fails, no locks can be granted. | " +
 				"Start shop-2 and shop-3 again, or another process that can vote."},
 		"old directories must not return after a reform": {func(v *Facts) {
-			v.Voters, v.Former = Voters{All: 1, Answering: 1, Needed: 1}, []advice.Missing{{Name: "a", IsOutdated: true}, {Name: "b", IsOutdated: true}}
+			v.Voters, v.FormerVoters, v.FormerOutdated = Voters{All: 1, Answering: 1, Needed: 1}, []string{"a", "b"}, true
 		},
 			fragile + "1 of 3 voters. a and b are missing. If one fails, no locks can be granted. | Keep a and b stopped until locks are granted. " +
 				"Then start them with an empty DataDir, because an old one can bring the old cluster back. Or start another process that can vote."},
-		"only the last voter to leave has left a vacancy": {func(v *Facts) {
-			v.Voters, v.Former = Voters{All: 2, Answering: 2, Needed: 2}, []advice.Missing{{Name: "b", Left: true}, {Name: "a", Left: true}}
-		},
-			fragile + "2 of 3 voters. b is missing. If one fails, no locks can be granted. | Start b again, or another process that can vote."},
 		"a voter runs behind a broken link": {func(v *Facts) {
 			v.Voters.Answering, v.Missing, v.Leader.Name = 2, []advice.Missing{three}, "shop-2"
 			v.Missing[0].MayRun = true
@@ -172,7 +168,7 @@ func TestFindings(t *testing.T) {
 				"\nunlisted bad A voter is not listed: a. The cluster could split in a partition." + list},
 		"a dropped voter on loopback": {func(v *Facts) {
 			v.Voters, v.VotersSince = Voters{All: 2, Answering: 2, Needed: 2}, now
-			v.Former = []advice.Missing{three}
+			v.FormerVoters = []string{"shop-3"}
 		},
 			fragile + "2 of 3 voters. shop-3 is missing. If one fails, no locks can be granted. | " +
 				"Start shop-3 again, or another process that can vote."},
@@ -262,7 +258,7 @@ func TestFindings(t *testing.T) {
 		"two replicas on purpose, after a rollout": {func(v *Facts) {
 			witness(v, 15, "")
 			v.Voters, v.Setup, v.MeantFew = Voters{All: 2, Answering: 2, Needed: 2}, &Setup{Witness: true}, true
-			v.Former = []advice.Missing{{Name: "shop-0", Left: true}}
+			v.FormerVoters = []string{"shop-0"}
 		}, ok},
 		"one left and a witness": {func(v *Facts) { witness(v, 15, ""); v.Voters.Answering = 2 },
 			strings.Replace(noSpareVoter, "no locks can be granted.", takeover, 1) + "The leader is new and has not heard from all voters yet."},

@@ -67,7 +67,10 @@ func (v *Facts) fewVoters() {
 	n := v.Voters.All
 	lasts := v.At.Sub(v.VotersSince) >= fewVotersAfter
 	f := Finding{ID: "voters", Since: v.VotersSince, Text: fmt.Sprintf("The cluster has %d of %d voters.", n, v.WantedVoters)}
-	missing := v.lostVoters()
+	var missing []string
+	if n < v.WantedVoters {
+		missing = v.formerVoters()
+	}
 	if len(missing) > 0 {
 		f.Text += " " + advice.Names(missing) + plural(len(missing), " is", " are") + " missing."
 	}
@@ -91,7 +94,7 @@ func (v *Facts) fewVoters() {
 	case v.MeantAlone && !expectsOthers:
 	case (isDeployed || hasLostVoter) && n < 3 && !growsSoon:
 		f.Text += " If one fails, " + outage(v.takesOver())
-		if v.Witness.InUse && len(v.failedEarlier()) == 0 {
+		if v.Witness.InUse && !v.FormerFailed {
 			f.Help += " If the service has only one or two replicas on purpose, set Expect to 1 in the code that sets Witness."
 		}
 		if v.takesOver() {
@@ -107,39 +110,16 @@ func (v *Facts) fewVoters() {
 // bringBack says how to restart the given former voters.
 func (v *Facts) bringBack(names []string) string {
 	list := advice.Names(names)
-	if v.Durable && slices.ContainsFunc(v.Former, func(m advice.Missing) bool { return m.IsOutdated }) {
+	if v.Durable && v.FormerOutdated {
 		return "Keep " + list + " stopped until locks are granted. Then start " + plural(len(names), "it", "them") +
 			" with an empty DataDir, because an old one can bring the old cluster back. Or start another process that can vote."
 	}
 	return "Start " + list + " again, or another process that can vote."
 }
 
-// failedEarlier returns the sorted names of the former voters that have failed, apart from those
-// that v.Missing has.
-func (v *Facts) failedEarlier() (names []string) {
-	for _, m := range v.Former {
-		if !m.Left && !slices.ContainsFunc(v.Missing, func(o advice.Missing) bool { return o.Name == m.Name }) {
-			names = append(names, m.Name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-// lostVoters returns the sorted names of the former voters that the cluster lacks. Those are all
-// that have failed. One that has left only counts if no other explains a vacancy, because most have
-// handed their vote to a successor.
-func (v *Facts) lostVoters() []string {
-	vacancies := v.WantedVoters - v.Voters.All
-	if vacancies <= 0 {
-		return nil
-	}
-	names := v.failedEarlier()
-	for _, m := range v.Former {
-		if m.Left && len(names) < vacancies {
-			names = append(names, m.Name)
-		}
-	}
-	slices.Sort(names)
-	return names
+// formerVoters returns v.FormerVoters in order, apart from those that v.Missing has.
+func (v *Facts) formerVoters() []string {
+	return slices.DeleteFunc(slices.Sorted(slices.Values(v.FormerVoters)), func(name string) bool {
+		return slices.ContainsFunc(v.Missing, func(m advice.Missing) bool { return m.Name == name })
+	})
 }

@@ -37,8 +37,6 @@ type Missing struct {
 	Dead       bool      `json:"Dead"`    // we have proof that the server is dead
 	// MayRun means that a process with the voter's name shows signs of life, but not as a voter.
 	MayRun bool `json:"MayRun,omitempty"`
-	// IsOutdated means that the process voted in a cluster that has since been replaced.
-	IsOutdated bool `json:"IsOutdated,omitempty"`
 	// Mapped means that the voter seems to have restarted, but a NAT or proxy keeps us from proving
 	// that its old process is dead.
 	Mapped bool `json:"Mapped"`

@@ -122,7 +122,7 @@ func survivorView() diagnose.Facts {
 	v := healthyView()
 	v.Leader.Name, v.Members, v.Waiting = name(2), []diagnose.Member{member(2, diagnose.Voter)}, []diagnose.Key{}
 	v.Voters, v.WantedVoters = diagnose.Voters{All: 1, Answering: 1, Needed: 1}, 3
-	v.Former = []advice.Missing{{Name: name(1)}, {Name: name(3)}}
+	v.FormerVoters = []string{name(1), name(3)}
 	return v
 }
 
