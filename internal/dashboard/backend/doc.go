@@ -9,7 +9,8 @@
 //     ledger.go).
 //   - They also tell each new leader what only they know: an operator's actions, and the failures
 //     and losses of an earlier cluster (audit.go, failures.go, losses.go).
-//   - Everything else is collected on demand.
+//   - Everything else is collected on demand. Each process adds the former voters that it knows,
+//     because a new leader may never have seen them (formervoters.go).
 //   - The serving process fetches diagnose.Facts from the leader at most once a second, or collects
 //     them itself if no leader responds (overview.go, facts.go).
 //   - Response sizes and request concurrency are bounded (keys.go).
