@@ -165,8 +165,8 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 	return followers
 }
 
-// doubtFailures turns the failures of the processes that may be running into suspicions. Even gossip
-// can take a process behind a broken link for dead.
+// doubtFailures turns the failures of the processes that may be running into suspicions. Even
+// gossip can take a process behind a broken link for dead.
 func doubtFailures(v *diagnose.Facts, mayRun func(name string) bool) {
 	for i, m := range v.Missing {
 		v.Missing[i].MayRun = m.MayRun || mayRun(m.Name)

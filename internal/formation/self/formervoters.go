@@ -106,8 +106,9 @@ func (v *Voters) Former() (former []gossip.Member) {
 	}
 	members, cluster := v.Peers.Gossip.Members(), v.identity.ClusterID()
 	for _, f := range *names {
+		// An address stands in for a name that this process didn't know.
 		runs := slices.ContainsFunc(members, func(m gossip.Member) bool {
-			return gossip.IsLive(m) && (m.Name == f.Name || m.Addr == f.Name) // an address may stand in for a name
+			return gossip.IsLive(m) && (m.Name == f.Name || m.Addr == f.Name)
 		})
 		votes := f.votes && f.Cluster == cluster // a takeover may be newer than the names
 		if !votes && !runs {
