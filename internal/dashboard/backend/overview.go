@@ -115,10 +115,8 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	v.Jobs = notNull(v.Jobs)
 	v.Events = notNull(mergeNotes(v.Events, b.ownNotes.list()))
 	v.Members = slices.Clone(v.Members) // b.lastFromLeader shares them
-	if v.Proven {
-		b.countSelfAsRunning(&v)
-	}
 	b.addFormerVoters(&v)
+	b.countAsRunning(&v)
 	v.Members = notNull(v.Members)
 	h := &v.History
 	h.Step = int(step / time.Second)
@@ -128,11 +126,13 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	return diagnose.Diagnose(v)
 }
 
-// countSelfAsRunning corrects the leader's facts if it has been unable to reach this process.
-func (b *Backend) countSelfAsRunning(v *diagnose.Facts) {
-	isSelf := func(name string) bool { return name == b.cfg.Name }
-	v.FormerVoters = slices.DeleteFunc(v.FormerVoters, isSelf)
-	doubtFailures(v, isSelf)
+// countAsRunning keeps v from calling a process missing that this one knows to be running: itself,
+// if the leader has been unable to reach it, and those that have answered from another cluster, as
+// a survivor does just after a takeover.
+func (b *Backend) countAsRunning(v *diagnose.Facts) {
+	runs := func(name string) bool { return v.Proven && name == b.cfg.Name || slices.Contains(v.Conflicts, name) }
+	v.FormerVoters = slices.DeleteFunc(v.FormerVoters, runs)
+	doubtFailures(v, runs)
 }
 
 // onWall converts t from the system clock to the Hooks.Wall clock, preserving its age. Locks and
